@@ -65,6 +65,17 @@ impl User {
         Self::new("local", Credential::Listed([0; 32]), Rights::all())
     }
 
+    /// Returns the user of a forwarded request. The first host has checked the permission, and charged the quotas.
+    pub(crate) fn forwarded(name: &str, roles: Vec<String>) -> Self {
+        let mut user = Self { name: name.into(), ..Self::local() };
+        user.rights.roles = roles;
+        user
+    }
+
+    pub(crate) fn roles(&self) -> &[String] {
+        &self.rights.roles
+    }
+
     /// Returns the user's access level for a document.
     #[must_use]
     pub fn right(&self, document: &str) -> Right {

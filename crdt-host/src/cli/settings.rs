@@ -253,7 +253,8 @@ impl Settings {
         identity.cluster().clone_into(&mut config.cluster);
         let builder =
             Host::builder().identity(identity).config(config).net(self.net.clone()).on_current_runtime();
-        let builder = builder.keep_all_as::<Json>().list_only(|json: &Json| json.kind().is_some());
+        let builder =
+            builder.keep_all_as::<Json>().list_only(|json: &Json| json.kind().is_some()).decide_creations();
         let builder = if self.must_join { builder.must_join() } else { builder };
         Ok(builder
             .allow_from(&self.allowed)

@@ -245,7 +245,7 @@ def a_long_cut_ends_impossible_calls_and_no_others(rig):
     error = failure(db.put, "long/cart", 2)
     equal([error.unsure, "lima" in error.text, attempts(first)], [False, True, [1]])
     db.delete("long/cart")
-    assert db.create("long/cart", 3)
+    db.put("long/cart", 3)
     equal(failure(db.put, "long/copies", 1, copies=2).error, "Unconfirmed")
 
     near = rig.visitor(cut, rig.tokyo, cookie=db.cookie)

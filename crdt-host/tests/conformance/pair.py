@@ -36,16 +36,7 @@ def ordinary_calls_work_without_copies(site, name):
     site.check_everywhere(f"{name}/new", {"n": 5})
 
 
-@row("`create`")
-def edits_and_the_first_creation_win(site, name):
-    yield Phase.AWAY
-    db = site.driver.visitor(site.cluster.oslo)
-    assert db.create(name, {"plan": "free", "by": "first"}) and db.change(name, [op("assign", "plan", "pro")])
-    equal(site.visitor().create(name, {"plan": "free", "by": "second"}), site.is_cut)
-    yield Phase.BACK
-    site.check_everywhere(name, {"plan": "pro", "by": "first"})
-
-
+row("`create`")(promises.only_the_names_of_the_absent_host_cannot_be_created)
 row("a call after a write in the same session")(promises.a_session_needs_a_host_with_its_write)
 
 
@@ -62,7 +53,8 @@ def half_of_the_new_units_sell(site, name):
     site.visitor().put(name, {"n": 0}, kinds=STOCK, copies=1)
     yield Phase.AWAY
     db = site.visitor()
-    assert db.change(name, [op("add", "n", 30)]) and db.create(f"{name}/new", {"n": 30}, kinds=STOCK)
+    assert db.change(name, [op("add", "n", 30)])
+    db.put(f"{name}/new", {"n": 30}, kinds=STOCK)
     for stock in (name, f"{name}/new"):
         assert db.change(stock, [op("add", "n", -15)])
         is_unavailable(site.visitor().change, stock, SALE)
@@ -88,7 +80,8 @@ def a_missing_document_or_unit_is_taken_from_the_other_host(site, name):
     site.visitor().put(name, {"n": 0}, kinds=STOCK, copies=1)
     yield Phase.AWAY
     far = site.driver.visitor(site.cluster.oslo)
-    assert far.change(name, [op("add", "n", 30)]) and far.create(f"{name}/new", 1)
+    assert far.change(name, [op("add", "n", 30)])
+    far.put(f"{name}/new", 1)
     equal([site.visitor().get(f"{name}/new"), site.visitor().change(name, SALE)], [1, True])
     if site.is_cut:
         region = site.driver.visitor(site.cluster.tokyo, site.driver.closed_url())
@@ -117,7 +110,7 @@ def a_deletion_frees_an_expired_name(site, name):
     until(lambda: site.cluster.oslo.get(name, "") is None)
     is_unavailable(db.other().put, name, 2)
     db.delete(name)
-    assert db.create(name, 3)
+    db.put(name, 3)
     yield Phase.BACK
     site.check_everywhere(name, 3)
 

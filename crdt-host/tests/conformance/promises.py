@@ -82,7 +82,7 @@ def a_logout_and_a_cancellation_last(site, name):
     yield Phase.AWAY
     # A new client begins with the cut-off host.
     login, buyer = (site.new_client() if site.is_cut else site.visitor() for _ in range(2))
-    assert login.create(f"{name}/login", {"user": 7}, expires=3600, copies=1)
+    login.put(f"{name}/login", {"user": 7}, expires=3600, copies=1)
     login.delete(f"{name}/login")
     assert buyer.change(name, [op("add", "n", -1), op("append", "tickets", {"id": "t"})], copies=1)
     assert buyer.change(name, [op("add", "n", 1), op("remove", ["tickets", "id=t"])], copies=1)
@@ -103,16 +103,19 @@ def open_streams_move_to_a_linked_host(site, name):
 
 
 @row("`create`")
-def edits_and_the_first_creation_win(site, name):
+def only_the_names_of_the_absent_host_cannot_be_created(site, name):
     yield Phase.AWAY
-    db = site.visitor()
-    assert db.create(name, {"plan": "free", "by": "first"}, copies=1)
-    assert db.change(name, [op("assign", "plan", "pro")])
-    assert not site.visitor().create(name, {})
-    if site.is_cut:
-        assert site.driver.visitor(site.cluster.tokyo).create(name, {"plan": "free", "by": "second"})
+    near, created, rejected = site.driver.visitor(site.cluster.oslo), [], []
+    while not (created and rejected):
+        candidate = f"{name}/{len(created) + len(rejected)}"
+        status, _ = site.cluster.oslo.request("PUT", f"/documents/{candidate}", "first", {"if-none-match": "*"})
+        {200: created, 503: rejected}[status].append(candidate)
+    assert not site.visitor().create(created[0], "second")
+    is_unavailable(near.create, rejected[0], "second")
     yield Phase.BACK
-    site.check_everywhere(name, {"plan": "pro", "by": "first"})
+    assert site.visitor().create(rejected[0], "third")
+    site.check_everywhere(created[0], "first")
+    site.check_everywhere(rejected[0], "third")
 
 
 @row("a call after a write in the same session")
@@ -143,7 +146,8 @@ def two_thirds_of_new_units_sell(site, name):
     site.visitor().put(name, {"n": 0}, kinds=STOCK, copies=2)
     yield Phase.AWAY
     db = site.visitor()
-    assert db.change(name, [op("add", "n", 30)]) and db.create(f"{name}/new", {"n": 30}, kinds=STOCK)
+    assert db.change(name, [op("add", "n", 30)])
+    db.put(f"{name}/new", {"n": 30}, kinds=STOCK)
     for stock in (name, f"{name}/new"):
         assert db.change(stock, [op("add", "n", -20)], copies=1)
         is_unavailable(site.visitor().change, stock, [op("add", "n", -1)])
@@ -169,7 +173,8 @@ def only_a_cut_off_region_misses_new_data(site, name):
     site.visitor().put(name, {"n": 0}, kinds=STOCK, copies=2)
     yield Phase.AWAY
     far, sale = site.driver.visitor(site.cluster.oslo), [op("add", "n", -1)]
-    assert far.change(name, [op("add", "n", 30)], copies=1) and far.create(f"{name}/new", 1, copies=1)
+    assert far.change(name, [op("add", "n", 30)], copies=1)
+    far.put(f"{name}/new", 1, copies=1)
     equal([site.visitor().get(f"{name}/new"), site.visitor().change(name, sale)], [1, True])
     if site.is_cut:
         region = site.driver.visitor(site.cluster.tokyo, site.driver.closed_url())
@@ -201,7 +206,7 @@ def a_deletion_frees_an_expired_name(site, name):
     until(lambda: all(host.get(name, "") is None for host in (site.cluster.oslo, site.cluster.lima)))
     is_unavailable(site.visitor().put, name, 2)
     db.delete(name)
-    assert db.create(name, 3)
+    db.put(name, 3)
     yield Phase.BACK
     site.check_everywhere(name, 3)
 

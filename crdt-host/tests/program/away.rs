@@ -116,7 +116,7 @@ fn a_decrement_can_use_the_escrow_rights_of_all_reachable_hosts() {
     for host in [&tokyo, &oslo] {
         until("lima is away", || host.request_with("GET /documents/d", ALL, "").1["reason"] == "away");
     }
-    let created = format!("{STOCK}Idempotency-Key: k\r\nIf-None-Match: *\r\n");
+    let created = format!("{STOCK}Idempotency-Key: k\r\n");
     assert_eq!(tokyo.request_with("PUT /documents/d", &created, r#"{"n": 30}"#).0, 200);
     tokyo.change("POST /documents/d", &add(-19));
     assert_eq!(error_summary(tokyo.request("POST /documents/d", &add(-2))), json!([503, "away", ["lima"]]));
@@ -134,6 +134,7 @@ fn a_host_that_is_not_ready_reports_no_document_as_missing() {
     for (line, condition, body) in [
         ("GET /documents/d", "", ""),
         ("GET /events/d", "", ""),
+        ("PUT /documents/d", "", "1"),
         ("PUT /documents/d", "If-None-Match: *\r\n", "1"),
         ("POST /documents/d", "If-Match: *\r\n", "[]"),
     ] {
@@ -142,21 +143,6 @@ fn a_host_that_is_not_ready_reports_no_document_as_missing() {
     let (_, batch) = host.request_with("POST /batch", NO_WAIT, r#"[{"method": "GET", "name": "d"}]"#);
     assert_eq!(batch["results"][0]["status"], 503);
     expect(&["status", "--url", &host.url()], 1, &format!("`crdt-host remove-peer {peer}`"));
-}
-
-#[test]
-fn a_late_creation_keeps_the_edits_of_the_first_one() {
-    let dir = Dir::new();
-    let [_oslo, lima, tokyo] = cluster(&dir);
-    let headers = "If-None-Match: *\r\ncrdt-kinds: {\"/note\": \"text\"}\r\n";
-    let create =
-        |host: &Host| host.request_with("PUT /documents/d", headers, r#"{"plan": "free", "note": "hi"}"#).0;
-    lima.change("POST /admin/cut", "");
-    assert_eq!(create(&tokyo), 200);
-    tokyo.change("PATCH /documents/d", r#"{"plan": "pro"}"#);
-    assert_eq!(create(&lima), 200);
-    lima.change("POST /admin/heal", "");
-    lima.wait_for("/documents/d", &json!({ "plan": "pro", "note": "hi" }));
 }
 
 #[test]

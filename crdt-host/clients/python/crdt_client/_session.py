@@ -126,11 +126,11 @@ class Session:
         self._send(write("PUT", name, value, {}, options), name)
 
     def create(self, name: str, value: Any, **options: "Unpack[Options]") -> bool:
-        """Returns `False` if this host has the document. Two hosts can both create it; `claim` prevents that."""
+        """Returns `True` for one caller in the whole cluster. Needs the host that owns the name."""
         return self._send(write("PUT", name, value, {"if-none-match": "*"}, options), name, [412]).status != 412
 
     def claim(self, name: str, value: Any, **options: "Unpack[Options]") -> bool:
-        """Returns `True` for one caller in the whole cluster. The placement must give the name one holder."""
+        """Works like `create`, but the placement must give the name one holder."""
         return self._send(write("PUT", name, value, {}, options, unique="true"), name, [412]).status != 412
 
     def change(self, name: str, *operations: Operation, upsert: bool = False, **options: "Unpack[Options]") -> bool:

@@ -132,12 +132,12 @@ export class Session {
     await this.#send(write("PUT", name, value, {}, options), name);
   }
 
-  /** Returns `false` if this host has the document. Two hosts can both create it; `claim` prevents that. */
+  /** Returns `true` for one caller in the whole cluster. Needs the host that owns the name. */
   async create(name: string, value: unknown, options: Options = {}): Promise<boolean> {
     return (await this.#send(write("PUT", name, value, { "if-none-match": "*" }, options), name, [412])).status !== 412;
   }
 
-  /** Returns `true` for one caller in the whole cluster. The placement must give the name one holder. */
+  /** Works like `create`, but the placement must give the name one holder. */
   async claim(name: string, value: unknown, options: Options = {}): Promise<boolean> {
     return (await this.#send(write("PUT", name, value, {}, options, { unique: true }), name, [412])).status !== 412;
   }

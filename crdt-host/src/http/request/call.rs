@@ -13,7 +13,7 @@ use crdt_sync::Host;
 use crdt_sync::host::{OpenError, SingleUse};
 use crdt_sync::proto::{Dependence, Lookup, Need};
 use crdt_sync::status::Silent;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::isolation::{HostPreference, Scope};
 use super::placement::{Reroute, not_ready};
@@ -44,7 +44,7 @@ pub(crate) struct Call {
     /// The deadline for all waits of the request.
     pub(crate) until: Deadline,
     pub(crate) preference: HostPreference,
-    /// `None` if the request does not depend on the document's current state, or has already waited for it.
+    /// `None` if the request has already waited for the document's current state.
     pub(crate) dependence: Option<Dependence>,
     /// Keeps the change charged to the user's quota until the response.
     pub(crate) usage_guard: Option<UsageGuard>,
@@ -53,7 +53,7 @@ pub(crate) struct Call {
 }
 
 /// The parameters of a request.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Parameters {
     /// A JSON Pointer to a part of the document.
@@ -78,7 +78,7 @@ pub(crate) struct Parameters {
     #[serde(rename = "return")]
     pub(crate) returned: Option<String>,
     /// See [`Caller`].
-    #[serde(rename = "token")]
+    #[serde(rename = "token", skip_serializing)]
     pub(crate) _token: Option<String>,
 }
 
@@ -115,13 +115,8 @@ impl Parameters {
         violations.into_iter().find(|(is_violated, _)| *is_violated).map_or(Ok(()), |(_, text)| Err(text))
     }
 
-    /// Returns how a request depends on the document's current state. A plain `PUT` of a whole document does not.
-    fn dependence(
-        &self,
-        method: &Method,
-        headers: &HeaderMap,
-        exists: impl Fn() -> bool,
-    ) -> Option<Dependence> {
+    /// Returns how a request depends on the document's current state.
+    fn dependence(&self, method: &Method, headers: &HeaderMap, exists: impl Fn() -> bool) -> Dependence {
         let has_condition = self.initial
             || self.unique
             || headers.contains_key(SEEN)
@@ -129,20 +124,19 @@ impl Parameters {
             || method == Method::PATCH && json_type(method, headers).is_ok_and(|media| media == JSON_PATCH)
             || [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name));
         match *method {
-            _ if method.is_safe() => Some(Dependence::Read),
+            _ if method.is_safe() => Dependence::Read,
             // A deletion removes only the data that this host has.
-            Method::DELETE if self.at.is_empty() && !exists() => Some(Dependence::Absence),
-            Method::DELETE => Some(Dependence::Condition),
-            _ if has_condition => Some(Dependence::Condition),
-            Method::PUT if self.at.is_empty() => None,
-            _ => Some(Dependence::Merge),
+            Method::DELETE if self.at.is_empty() && !exists() => Dependence::Absence,
+            Method::DELETE => Dependence::Condition,
+            _ if has_condition => Dependence::Condition,
+            _ => Dependence::Merge,
         }
     }
 }
 
 /// The time to live from the parameter `expires`. `None` means no expiry.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[serde(try_from = "String", into = "String")]
 pub(crate) struct Expires(pub(crate) Option<Duration>);
 
 impl TryFrom<String> for Expires {
@@ -154,6 +148,12 @@ impl TryFrom<String> for Expires {
             _ if text == "never" => Ok(Self(None)),
             _ => Err(format!("use 1 to {} seconds, or `never`", u32::MAX)),
         }
+    }
+}
+
+impl From<Expires> for String {
+    fn from(Expires(ttl): Expires) -> Self {
+        ttl.map_or_else(|| "never".to_owned(), |ttl| ttl.as_secs().to_string())
     }
 }
 
@@ -209,7 +209,8 @@ impl Call {
                 after.push(first);
             }
         }
-        let dependence = parameters.dependence(method, headers, || app.documents.host().is_listed(&name));
+        let dependence =
+            Some(parameters.dependence(method, headers, || app.documents.host().is_listed(&name)));
         let until = Deadline::from_headers(headers)?;
         let preference = HostPreference::from_headers(headers)?;
         let reuse = Reuse::from_headers(headers)?;

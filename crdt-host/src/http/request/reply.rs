@@ -2,10 +2,10 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::seen::SEEN;
-use super::session;
+use super::session::{self, SessionToken};
 use crate::http::message::conditions::json_of;
 use crate::http::message::failure::Failure;
 use crate::http::message::problem::json_bytes;
@@ -13,7 +13,9 @@ use crate::http::message::problem::json_bytes;
 /// The header with a document's expiry time.
 pub(crate) const EXPIRES: &str = "crdt-expires";
 
+#[derive(Deserialize, Serialize)]
 pub(crate) struct Reply {
+    #[serde(with = "StatusNumber")]
     pub(crate) status: StatusCode,
     pub(crate) session: Option<String>,
     pub(crate) etag: Option<String>,
@@ -31,6 +33,22 @@ impl Reply {
 
     pub(crate) fn from_json(status: StatusCode, body: Vec<u8>) -> Self {
         Self { status, session: None, etag: None, seen: None, expires: None, body }
+    }
+
+    /// Returns the state of the document that the response refers to.
+    pub(crate) fn session_token(&self, name: &str) -> Option<SessionToken> {
+        SessionToken::parse(self.session.as_ref()?.as_bytes(), name).ok()
+    }
+}
+
+/// The serialized form of a status.
+#[derive(Deserialize, Serialize)]
+#[serde(remote = "StatusCode")]
+struct StatusNumber(#[serde(getter = "StatusCode::as_u16")] u16);
+
+impl From<StatusNumber> for StatusCode {
+    fn from(StatusNumber(number): StatusNumber) -> Self {
+        Self::from_u16(number).unwrap_or(Self::BAD_GATEWAY)
     }
 }
 

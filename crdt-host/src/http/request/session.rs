@@ -158,6 +158,14 @@ impl SessionToken {
             .await
     }
 
+    /// Waits for a state that is on its way, at most for `limit`. Unlike [`wait`](Self::wait), it asks no member.
+    pub(crate) async fn wait_briefly(&self, app: &App, name: &str, limit: Duration) {
+        if let Self::State { deletions, writers } = self {
+            let reached = reaches_state(app, name, (*deletions, writers), Instant::now() + limit);
+            _ = app.documents.host().expedited(name, Box::pin(reached)).await;
+        }
+    }
+
     async fn wait_for_state(&self, app: &App, name: &str, limit: Duration) -> Result<(), Failure> {
         let host = app.documents.host();
         let Self::State { deletions, writers } = self else {

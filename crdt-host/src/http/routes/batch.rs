@@ -3,7 +3,7 @@
 //! Each item is parsed into the same change or read as a standalone request. Items run in order, and then share one
 //! commit.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,7 @@ use crate::http::request::wait::Deadline;
 use crate::http::request::{read, seen};
 use crate::http::write::acknowledgement::{PendingAck, PreparedAck};
 use crate::http::write::change::{self, ChangeHeader, KINDS};
+use crate::http::write::forward::{self, Parts};
 use crate::http::write::idempotency::{KEY, Key};
 use crate::json_text::push_field;
 
@@ -165,6 +166,8 @@ struct Entry<'a> {
     key: Option<Key>,
     /// Whether a later item changes the same document.
     has_later_change: bool,
+    /// Whether an earlier item reads or changes the same document.
+    has_earlier_item: bool,
     /// The prefetched stored document, for a single-use read.
     copy: Option<RestingCopy>,
 }
@@ -173,7 +176,7 @@ struct Entry<'a> {
 #[expect(clippy::large_enum_variant, reason = "a box would cost each change an allocation")]
 enum ItemState {
     Pending(PendingAck),
-    /// A read or a rejected item.
+    /// A read, a forwarded creation or a rejected item.
     Done(Reply),
 }
 
@@ -206,7 +209,8 @@ pub(crate) async fn perform(
     let extra_items = changes.len().saturating_sub(1) as f64;
     batch.app.charge_requests(&batch.caller.0, extra_items * ITEM_COST);
 
-    let prepared = prepare_all(&mut changes).await;
+    let mut prepared = prepare_all(&mut changes).await;
+    forward_all(&changes, &mut prepared).await;
     let reads: Vec<bool> = changes.iter().map(Entry::is_read).collect();
     let (states, value_bytes) = begin_all(changes.into_iter().zip(prepared).collect(), &memory).await;
     let replies = reply_to_all(states, batch.shared.copies).await;
@@ -267,7 +271,16 @@ impl Batch {
         let mut call = Call::new(&self.app, self.caller.clone(), item.name, parameters, (&method, &headers))?;
         call.until = call.until.min(self.until);
         call.expect_reuse(self.reuse);
-        Ok(Entry { call, method, headers, body, key: self.key.clone(), has_later_change: false, copy: None })
+        Ok(Entry {
+            call,
+            method,
+            headers,
+            body,
+            key: self.key.clone(),
+            has_later_change: false,
+            has_earlier_item: false,
+            copy: None,
+        })
     }
 }
 
@@ -284,6 +297,17 @@ impl Entry<'_> {
         self.is_read() || self.call.parameters.returned.is_some()
     }
 
+    fn needs_owner(&self) -> bool {
+        forward::is_creation(&self.call, &self.method, &self.headers) && forward::needs_owner(&self.call)
+    }
+
+    /// Returns the response of the name's owner, or `None` if that is this host.
+    async fn forward(&self) -> Option<Reply> {
+        let Self { call, method, headers, body, key, .. } = self;
+        let parts = Parts { method, headers, batch_key: key.as_ref(), body: body.as_bytes() };
+        Box::pin(forward::forward(call, parts)).await.unwrap_or_else(|failure| Some(failure.into()))
+    }
+
     /// Reads the value, or makes the change in memory. Also returns the size of the value that it has read.
     async fn begin(self, memory: &Reservation) -> Result<(ItemState, usize), Failure> {
         if self.is_read() {
@@ -293,6 +317,13 @@ impl Entry<'_> {
             let reply = read::read(&self.call, &conditions, memory, self.copy).await?;
             // A response without a body, such as a 304, has cost the same work.
             let bytes = reply.body.len().max(memory.bytes().saturating_sub(reserved));
+            return Ok((ItemState::Done(reply), bytes));
+        }
+        if self.has_earlier_item
+            && self.needs_owner()
+            && let Some(reply) = self.forward().await
+        {
+            let bytes = reply.body.len();
             return Ok((ItemState::Done(reply), bytes));
         }
         let headers = (!self.headers.is_empty()).then_some(&self.headers);
@@ -336,6 +367,10 @@ fn error_at_index(index: usize, text: &str) -> Problem {
 
 /// Links the changes of the same document: flags those with a successor, and derives distinct idempotency keys.
 fn chain_changes(changes: &mut [Entry<'_>]) -> Result<(), Problem> {
+    let mut names = HashSet::with_capacity(changes.len());
+    for Entry { call, has_earlier_item, .. } in changes.iter_mut() {
+        *has_earlier_item = !names.insert(call.name.as_str());
+    }
     let mut last = HashMap::with_capacity(changes.len());
     let earlier: Vec<_> = changes
         .iter()
@@ -397,6 +432,17 @@ async fn prepare(entry: &mut Entry<'_>) -> Result<(), Reply> {
     Ok(())
 }
 
+/// Lets other hosts decide the creations of their names, all at once. Replaces the state of each such item with its response.
+async fn forward_all(changes: &[Entry<'_>], prepared: &mut [Result<(), Reply>]) {
+    let items = changes.iter().zip(prepared);
+    let creations =
+        items.filter(|(entry, state)| state.is_ok() && !entry.has_earlier_item && entry.needs_owner());
+    join_all(
+        creations.map(|(entry, state)| async move { *state = entry.forward().await.map_or(Ok(()), Err) }),
+    )
+    .await;
+}
+
 /// Returns the response to an item that this host does not serve. `location` is the batch route of a replica host.
 fn redirect(reroute: Reroute) -> Reply {
     let url = match reroute {
@@ -416,6 +462,7 @@ async fn begin_all(
 ) -> (Vec<ItemState>, usize) {
     let mut states = Vec::with_capacity(changes.len());
     let mut failed = BTreeMap::new();
+    let mut forwarded = BTreeMap::new();
     let start = Instant::now();
     let batch_bytes = memory.bytes();
     let mut value_bytes = 0;
@@ -428,8 +475,10 @@ async fn begin_all(
         }
         change.copy = copies.next().flatten();
         let name = change.has_later_change.then(|| change.call.name.clone());
+        // A later change must not overtake the creation by another host.
+        change.call.after.extend(forwarded.get(&change.call.name).cloned());
         let result = match (prepared, failed.get(&change.call.name)) {
-            (Err(rejection), _) => Err(rejection),
+            (Err(reply), _) => Err(reply),
             (Ok(()), Some(first)) if !change.is_read() => {
                 let text =
                     format!("nothing was written: the change of this document at index {first} has failed");
@@ -451,9 +500,12 @@ async fn begin_all(
         let (state, bytes) = result.unwrap_or_else(|rejection| (ItemState::Done(rejection), 0));
         value_bytes += bytes;
         memory.shrink_to(batch_bytes + value_bytes);
-        let is_applied = matches!(state, ItemState::Pending(PendingAck { applied: Ok(_), .. }));
-        if !is_applied && let Some(name) = name {
-            failed.entry(name).or_insert(index);
+        match (&state, name) {
+            (ItemState::Pending(PendingAck { applied: Ok(_), .. }), _) | (_, None) => {}
+            (ItemState::Done(reply), Some(name)) if reply.status.is_success() => {
+                forwarded.extend(reply.session_token(&name).map(|state| (name, state)));
+            }
+            (_, Some(name)) => _ = failed.entry(name).or_insert(index),
         }
         states.push(state);
         tokio::task::coop::consume_budget().await;

@@ -13,6 +13,7 @@ use crate::http::message::{body, download};
 use crate::http::request::call::Call;
 use crate::http::request::read;
 use crate::http::write::change::ChangeHeader;
+use crate::http::write::forward::{self, Parts};
 
 /// Returns a document or a part of it, or the conflicts in it.
 pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
@@ -27,8 +28,19 @@ pub(crate) async fn read(call: Call, headers: HeaderMap) -> Result<Response, Fai
 pub(crate) async fn change(call: Call, request: Request) -> Result<Response, Failure> {
     let limit = call.app.limits.request_bytes;
     let memory = call.app.memory.reservation(&call.caller.0.name);
-    let head = ChangeHeader::new(call, request.method().clone(), Some(request.headers()))?;
+    let (method, headers) = (request.method(), request.headers());
+    let creation = forward::is_creation(&call, method, headers).then(|| (method.clone(), headers.clone()));
+    let head = ChangeHeader::new(call, method.clone(), Some(headers))?;
     let body = if head.has_body() { body::read_utf8(request, limit, &memory).await? } else { Bytes::new() };
+    if let Some((method, headers)) = &creation {
+        let parts = Parts { method, headers, batch_key: None, body: &body };
+        head.call().wait_for_tokens().await?;
+        if forward::needs_owner(head.call())
+            && let Some(reply) = Box::pin(forward::forward(head.call(), parts)).await?
+        {
+            return Ok(reply.into_response());
+        }
+    }
     let change = head.with_body(&body, &memory).await?;
     drop(body);
     let pending = change.begin().await?;

@@ -25,6 +25,7 @@ use super::{http2, unread};
 use crate::http::app::App;
 use crate::http::limits::connection::{Allowance, BUFFER_BYTES, HEADER_TIMEOUT, STALL_TIMEOUT};
 use crate::http::router::router;
+use crate::http::write::forwarded;
 use crate::tls::Tls;
 
 /// The timeout for a TLS handshake.
@@ -44,6 +45,8 @@ pub async fn serve(
     // The set aborts its task when this function returns or is cancelled.
     let mut maintenance = JoinSet::new();
     maintenance.spawn(maintain(app.clone()));
+    let mut creations = JoinSet::new();
+    creations.spawn(forwarded::serve(app.clone()));
     if let Some(queries) = &app.queries {
         queries.resume();
     }
@@ -89,7 +92,8 @@ pub async fn serve(
     drop(listener);
     app.stop();
     let all = u32::try_from(app.limits.connections).unwrap_or(u32::MAX);
-    if timeout(app.options.last_requests, slots.acquire_many(all)).await.is_err() {
+    let last_requests = async { tokio::join!(slots.acquire_many(all), creations.join_next()) };
+    if timeout(app.options.last_requests, last_requests).await.is_err() {
         tracing::warn!(
             hint = "the shutdown stopped waiting for slow clients; no action is needed",
             "some requests did not end in time"

@@ -5,6 +5,7 @@
 use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_core::json::{Request, Value};
 use crdt_sync::Host;
+use serde::{Deserialize, Serialize};
 
 use crate::http::compatibility;
 use crate::http::message::conditions::{Digest, digest, etag, json_of, preference};
@@ -18,7 +19,7 @@ const MAX_KEY_BYTES: usize = 255;
 pub(crate) const STORED_KEY_BYTES: usize = 64;
 
 /// The key of a change or of a batch.
-#[derive(Clone)]
+#[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct Key {
     text: Vec<u8>,
     /// The hashes of the batch's raw bytes and of its parsed value. They stand in for the body of each item that

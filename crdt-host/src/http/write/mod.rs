@@ -18,6 +18,8 @@
 // - `unique`: the parameter `unique`
 // - `deletion`: the deletion of a whole document
 // - `apply`: applies a change, subject to its preconditions, its idempotency key and the rules
+// - `forward`: sends a creation to the owner of its name
+// - `forwarded`: performs the creations that other hosts send
 
 pub(super) mod acknowledgement;
 mod action;
@@ -26,6 +28,8 @@ pub(super) mod change;
 mod deletion;
 mod edit_error;
 pub(super) mod expiry;
+pub(super) mod forward;
+pub(super) mod forwarded;
 mod growth;
 pub(super) mod idempotency;
 mod json_patch;
