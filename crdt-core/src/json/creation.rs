@@ -1,13 +1,11 @@
-//! Document creation. Initial values lose against edits, and one of several concurrent creations wins.
+//! Document creation. Initial values lose against edits, and the expiry time of a creation applies to no older document.
 //!
-//! A replica that lacks a document cannot know whether another one has it. So the values of a creation get a *weak*
-//! timestamp, which lies in 1970 and decreases with time. It is lower still if the document expires, so that a temporary
-//! document never replaces a permanent one. The ordinary last-writer-wins merge of every version then gives the right
-//! order. `rival_creations.rs` removes the rest of a losing creation.
+//! A replica that lacks a document cannot know whether another one has written to it. So the values of a creation get a
+//! *weak* timestamp, which lies in 1970 and decreases with time. It is lower still if the document expires, so that a
+//! temporary document never replaces a permanent one. The ordinary last-writer-wins merge then gives the right order.
 //!
-//! A creation ends with three notes under consecutive dots: [`CREATION`], [`EXTENT`] and [`SUMMARY`].
-
-use core::hash::Hasher;
+//! A stored creation of release 0.2.0 or earlier ends with three notes under consecutive dots: [`CREATION`], [`EXTENT`] and
+//! [`SUMMARY`]. `rival_creations.rs` reads them.
 
 use super::node::notes::{self, CLAIM, RESPONSE, RUN, Topic};
 use super::{Json, JsonEditor, Kind, Step};
@@ -22,8 +20,8 @@ const WEAK_HALF: u64 = WEAK_END / 4;
 /// The lowest weak timestamp, which loses against every creation.
 pub(super) const WEAKEST: Stamp = Stamp::from_bits(WEAK_END / 2);
 
-/// The idempotency claim that all creations share. Without the other two notes, it marks an
-/// [unconditional](JsonEditor::claim_document) first value.
+/// The idempotency claim that all creations share. Without the other two notes, it marks a
+/// [permanent](JsonEditor::claim_document) first value.
 pub(super) const CREATION: Topic = notes::request_topic(CLAIM, (0, 0));
 /// The sequence number of a creation's first dot.
 pub(super) const EXTENT: Topic = notes::request_topic(RUN, (0, 0));
@@ -65,31 +63,33 @@ impl Json {
     #[doc(hidden)]
     #[must_use]
     pub fn created_ms(&self) -> Option<u64> {
-        self.expiring_creations().next().or_else(|| self.first_writes().next())
+        self.expiring_creations().max().or_else(|| self.first_writes().next())
     }
 
-    /// Returns whether the expiry of a creation at this time is void, because the document has another origin that wins
-    /// against such a creation.
+    /// Returns whether the expiry times of this many first writes are void, because the document has another origin that
+    /// wins against them. The earliest one was made at `created_ms`.
     #[doc(hidden)]
     #[must_use]
-    pub fn outlives_creation(&self, created_ms: u64) -> bool {
-        let expiring = self.expiring_creations().count();
-        let has_permanent_claim = self.notes_on(CREATION).count() > expiring;
+    pub fn outlives_creations(&self, count: usize, created_ms: u64) -> bool {
+        let expiring_claims = self.notes_on(SUMMARY).filter(|note| notes::number(note) < 0).count();
         let is_permanent = |origin| match origin {
-            // Without the notes of a creation, the expiry can be that of the initial content itself.
-            Origin::InitialContent => expiring > 0,
+            // An expiry time that belongs to no creation is that of the initial content itself.
+            Origin::InitialContent => self.expiring_creations().count().max(expiring_claims) >= count,
             Origin::ExpiringCreation => false,
             Origin::PermanentCreation => true,
-            Origin::Edit => has_permanent_claim,
+            Origin::Edit => self.notes_on(CREATION).count() > expiring_claims,
         };
         // A later first write is an edit that has overtaken the creation, and edits keep the expiry.
         self.register().inner.iter().any(|root| is_permanent(Origin::of(root.stamp)))
             || self.first_writes().any(|written_ms| written_ms < created_ms)
     }
 
-    /// Returns the times of the creations with an expiry, the latest first.
+    /// Returns the times of the creations with an expiry.
     fn expiring_creations(&self) -> impl Iterator<Item = u64> {
-        self.notes_on(SUMMARY).filter(|note| notes::number(note) < 0).map(|note| note.stamp.millis())
+        let stamps = self.register().inner.iter().map(|root| root.stamp);
+        let expiring =
+            stamps.filter(|stamp| Origin::of(*stamp) == Origin::ExpiringCreation && *stamp != WEAKEST);
+        expiring.map(|stamp| WEAK_END - WEAK_HALF - 1 - stamp.to_bits())
     }
 
     /// Returns the times at which ordinary edits have made the root a map or a list, the latest first.
@@ -117,78 +117,23 @@ impl Doc<Json> {
 }
 
 impl JsonEditor<'_> {
-    /// Makes the following changes a creation. Call it at the root of a document without a value, and
-    /// [`end_creation`](Self::end_creation) after the changes.
+    /// Makes the rest of this edit a creation. Call it at the root of a document without a value.
     #[doc(hidden)]
     pub fn begin_creation(&self) {
-        self.tx.json.creation.set(Some((weak_stamp(self.tx.stamp(None)), self.tx.next_seq())));
+        self.tx.json.creation.set(Some(weak_stamp(self.tx.stamp(None))));
     }
 
     /// Works like [`begin_creation`](Self::begin_creation) for a document that gets an expiry time.
     #[doc(hidden)]
     pub fn begin_expiring_creation(&self) {
         let weak = Stamp::from_bits(weak_stamp(self.tx.stamp(None)).to_bits() - WEAK_HALF);
-        self.tx.json.creation.set(Some((weak, self.tx.next_seq())));
+        self.tx.json.creation.set(Some(weak));
     }
 
-    /// Records that this edit has set the whole value of a new document without a condition. That value wins against
-    /// every concurrent creation, as it would in either order on one replica.
+    /// Records that this edit has set the whole value of a new document. The expiry time of a concurrent creation is then
+    /// void.
     #[doc(hidden)]
     pub fn claim_document(&self) {
         self.write_note(CREATION, self.tx.stamp(None), 0);
-    }
-
-    /// Records the initial content of a text during a creation, so that duplicates can be detected.
-    pub(super) fn record_original(&self, text: &str) {
-        if let Some((weak, _)) = self.tx.json.creation.get().filter(|_| !text.is_empty()) {
-            let expires = Origin::of(weak) == Origin::ExpiringCreation;
-            // Use the timestamp of an idempotent request, because its deduplication must keep the same copy.
-            let stamp = self.tx.run.get().map_or_else(|| self.tx.stamp(None), |run| run.stamp);
-            self.write_note(notes::original_topic(text, expires), stamp, 0);
-        }
-    }
-
-    /// Ends a creation. All creations count as executions of one request, so that
-    /// [`repair_repeats`](crate::Doc::repair_repeats) finds them. Does nothing outside a creation, or without a value.
-    #[doc(hidden)]
-    pub fn end_creation(&self) {
-        let Some((weak, first)) = self.tx.json.creation.take().filter(|_| self.kind().is_some()) else {
-            return;
-        };
-        let stamp = self.tx.stamp(None);
-        // Zero has no sign.
-        let hash = i128::from(self.content_hash() | 1);
-        self.write_note(CREATION, stamp, 0);
-        self.write_note(EXTENT, stamp, first.into());
-        self.write_note(
-            SUMMARY,
-            stamp,
-            if Origin::of(weak) == Origin::ExpiringCreation { -hash } else { hash },
-        );
-    }
-
-    /// Hashes the value with its kinds and item ids. So creations with one hash have written the same paths.
-    fn content_hash(&self) -> u64 {
-        let Some(kind) = self.kind() else { return 0 };
-        let content = match kind {
-            Kind::Map => {
-                let map = self.map.open();
-                let fields = map.keys().into_iter().map(|key| {
-                    let name = notes::hash(|hasher| hasher.write(key.as_bytes()));
-                    notes::hash_of(&[name, map.entry(&key).content_hash()])
-                });
-                fields.fold(0, u64::wrapping_add)
-            }
-            Kind::List => {
-                let list = self.list.open();
-                (0..list.len()).fold(0, |before, at| {
-                    let (writer, seq) =
-                        list.id(at).map_or((0, 0), |id| (id.replica.as_u128() as u64, id.seq));
-                    notes::hash_of(&[before, writer, seq, list.entry(at).content_hash()])
-                })
-            }
-            _ => self.value().stable_hash(),
-        };
-        content.wrapping_add(kind as u64)
     }
 }

@@ -1,4 +1,5 @@
-//! Repairs a document that several replicas have [created](super::creation) concurrently, so that it mixes no values.
+//! Migrates the stored [creations](super::creation) of release 0.2.0 or earlier, where several hosts could create one document.
+//! Such a document shows the value that 0.2.0 gives it. Later creations lack the notes, and never take part.
 //!
 //! - Of different creations, one wins. The entries of each other one are removed, and its value becomes a conflict at the
 //!   root. The rank of a creation never changes, so concurrent repairs never remove the overall winner.

@@ -17,7 +17,6 @@ impl Person {
             json.use_rules_of_0_1_4();
             json.begin_creation();
             json.with_kinds(&kinds).set(plain(value)).unwrap();
-            json.end_creation();
         });
     }
 
@@ -59,37 +58,12 @@ fn request(key: &str, body: i64) -> Request {
 }
 
 #[test]
-fn a_creation_loses_against_edits_and_earlier_creations() {
-    for (first, second, owner) in [(1, 900, "ann"), (900, 1, "bob")] {
-        let mut people = [1, 2].map(Person::new);
-        let profile =
-            |owner| json!({"owner": owner, "plan": "free", "paid": 0, "bio": "Hi", "note": "Welcome"});
-        people[0].create(first, profile("ann"));
-        people[0].set("/plan", json!("pro"));
-        people[0].add("/paid", 500);
-        for at in ["/bio", "/note"] {
-            people[0].edit(|json| json.at(at).unwrap().text().unwrap().push_str("!"));
-        }
-        people[1].create(second, profile("bob"));
-        sync_pair(&mut people);
-        people.iter_mut().for_each(|person| _ = person.repair());
-        let mut value = sync_pair(&mut people);
-        // An insertion stays at the position of the copy that it was made in.
-        let note = value["note"].take();
-        assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
-        assert_eq!(value, json!({"owner": owner, "plan": "pro", "paid": 500, "bio": "Hi!", "note": null}));
-    }
-}
-
-#[test]
-fn a_late_creation_does_not_bring_a_replaced_text_back() {
+fn a_creation_loses_against_each_concurrent_write() {
     let mut people = [1, 2].map(Person::new);
-    people[0].create(1, json!({"note": "Untitled"}));
-    people[0].set("/note", json!("Report"));
-    people[1].create(2, json!({"note": "Untitled"}));
-    sync_pair(&mut people);
-    people.iter_mut().for_each(|person| _ = person.repair());
-    assert_eq!(sync_pair(&mut people), json!({"note": "Report"}));
+    people[0].at(NOW).set("/plan", json!("pro"));
+    people[1].create(900, json!({"plan": "free", "owner": "bob"}));
+    assert_eq!(sync_pair(&mut people), json!({"plan": "pro", "owner": "bob"}));
+    assert!(people[0].repair().is_empty());
 }
 
 #[test]
@@ -100,7 +74,6 @@ fn rules_know_each_entry_of_a_creation_with_a_lasting_key() {
         json.begin_creation();
         let set = || json.with_kinds(&kinds).set(plain(json!({"seats": 3, "note": "Hi"})));
         json.run_once(&request("order", 0).lasting(), set).unwrap();
-        json.end_creation();
     });
     let empty = Person::new(2).doc;
     assert!(empty.offered(&change).writes().all(|write| write.content != Content::Unknown));

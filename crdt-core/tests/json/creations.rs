@@ -1,11 +1,14 @@
-//! Concurrent creations of one document: one wins as a whole, and equal ones are a single creation.
+//! Concurrent creations that release 0.2.0 has stored: one wins as a whole, and equal ones are a single creation.
 
-use crdt_core::json::{Kinds, Request};
+use crdt_core::{Delta, Doc, Replica, ReplicaId};
 use serde_json::{Value, json};
 
+use super::requests::FixedClock;
 use super::{Person, plain, sync_pair};
 
 const NOW: u64 = 1_800_000_000_000;
+/// `make_creations.rs` beside this file describes it.
+const STORED: &str = include_str!("../released/0.2.0/creations.jsonl");
 
 #[derive(Clone, Copy)]
 enum Lifetime {
@@ -19,19 +22,18 @@ fn creator(millis: u64, lifetime: Lifetime, value: &Value) -> Person {
 }
 
 fn creator_with_key(millis: u64, lifetime: Lifetime, value: &Value, key: &str) -> Person {
-    let kinds = json!({"/seats": "stock", "/note": "text", "/likes": "counter"});
-    let kinds: Kinds = serde_json::from_value(kinds).unwrap();
-    let mut person = Person::new(millis.into());
-    person.at(NOW + millis).edit(|json| {
-        json.use_rules_of_0_1_4();
-        match lifetime {
-            Lifetime::Permanent => json.begin_creation(),
-            Lifetime::Expiring => json.begin_expiring_creation(),
-        }
-        let request = Request::new(key.as_bytes(), &plain(value.clone()));
-        json.run_once(&request, || json.with_kinds(&kinds).set(plain(value.clone()))).unwrap();
-        json.end_creation();
-    });
+    stored_creator(millis, millis, lifetime, value, Some(key))
+}
+
+/// Returns the replica `writer` directly after its creation with release 0.2.0.
+fn stored_creator(writer: u64, millis: u64, lifetime: Lifetime, value: &Value, key: Option<&str>) -> Person {
+    let expires = matches!(lifetime, Lifetime::Expiring);
+    let wanted = json!({"writer": writer, "millis": millis, "expires": expires, "key": key, "value": value});
+    let mut rows = STORED.lines().map(|line| serde_json::from_str::<(Value, Vec<u8>)>(line).unwrap());
+    let (_, delta) = rows.find(|(request, _)| *request == wanted).expect("a stored creation");
+    let me = Replica::with_clock(ReplicaId::from_u128(writer.into()), FixedClock(NOW + millis));
+    let mut person = Person { doc: Doc::new(), me };
+    person.doc.merge(Delta::decode(&delta, &Default::default()).unwrap());
     person
 }
 
@@ -177,4 +179,37 @@ fn only_a_claimed_value_removes_a_creation() {
         });
         assert_eq!(settle(&mut people), expected);
     }
+}
+
+#[test]
+fn a_creation_loses_against_edits_and_earlier_creations() {
+    for (first, second, owner) in [(1, 900, "ann"), (900, 1, "bob")] {
+        let profile =
+            |owner| json!({"owner": owner, "plan": "free", "paid": 0, "bio": "Hi", "note": "Welcome"});
+        let mut people = [(1, first, "ann"), (2, second, "bob")].map(|(writer, millis, owner)| {
+            stored_creator(writer, millis, Lifetime::Permanent, &profile(owner), None)
+        });
+        people[0].set("/plan", json!("pro"));
+        people[0].add("/paid", 500);
+        for at in ["/bio", "/note"] {
+            people[0].edit(|json| json.at(at).unwrap().text().unwrap().push_str("!"));
+        }
+        sync_pair(&mut people);
+        people.iter_mut().for_each(|person| _ = person.repair());
+        let mut value = sync_pair(&mut people);
+        // An insertion stays at the position of the copy that it was made in.
+        let note = value["note"].take();
+        assert!(note == "Welcome!" || owner == "bob" && note == "!Welcome", "{note}");
+        assert_eq!(value, json!({"owner": owner, "plan": "pro", "paid": 500, "bio": "Hi!", "note": null}));
+    }
+}
+
+#[test]
+fn a_late_creation_does_not_bring_a_replaced_text_back() {
+    let mut people =
+        [1, 2].map(|id| stored_creator(id, id, Lifetime::Permanent, &json!({"note": "Untitled"}), None));
+    people[0].set("/note", json!("Report"));
+    sync_pair(&mut people);
+    people.iter_mut().for_each(|person| _ = person.repair());
+    assert_eq!(sync_pair(&mut people), json!({"note": "Report"}));
 }

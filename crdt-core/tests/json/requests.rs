@@ -16,7 +16,7 @@ use crate::size::cases;
 pub(super) type Changes<'a> = &'a dyn Fn(JsonEditor<'_>) -> Result<(), Error>;
 
 /// A clock that always returns this time.
-struct FixedClock(u64);
+pub(super) struct FixedClock(pub(super) u64);
 
 impl Clock for FixedClock {
     fn now_millis(&mut self) -> u64 {

@@ -455,7 +455,7 @@ impl<'a> JsonEditor<'a> {
 
     pub(super) fn stamp(&self) -> Stamp {
         match self.tx.json.creation.get() {
-            Some((weak, _)) => weak,
+            Some(weak) => weak,
             None if self.context.naming.get() == Naming::RequestStep => {
                 self.stamp_of_run().unwrap_or_default()
             }

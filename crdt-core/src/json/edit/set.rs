@@ -196,7 +196,6 @@ impl JsonEditor<'_> {
         self.remove_content_except(Kind::Value);
         self.write_stamped(stamp, Atom::Text);
         self.text.open().push_str(content);
-        self.record_original(content);
     }
 }
 

@@ -10,8 +10,8 @@ use crate::dot::Dot;
 /// The state of an edit that all nodes of a `Json` share.
 #[derive(Default)]
 pub(crate) struct JsonTxState {
-    /// If the edit creates the document: the timestamp of its values, and the sequence number of its first dot.
-    pub(crate) creation: Cell<Option<(Stamp, u64)>>,
+    /// If the edit creates the document: the timestamp of its values.
+    pub(crate) creation: Cell<Option<Stamp>>,
     /// Whether the writer is a browser client. Unlike a request to a host, its edit is never retried on a second
     /// replica.
     pub(crate) is_browser: Cell<bool>,

@@ -106,11 +106,11 @@ pub(crate) async fn expire_creation(
 /// needs no record until another host creates its name again.
 async fn keep_if_permanent<H: HostEffects>(host: &mut H, lock: &H::Lock, name: &str) -> bool {
     let key = host.key_of(name);
-    let Some(created_ms) = host.tombstones(|table| table.record(&key).expiring_creation_ms()) else {
+    let Some((count, created_ms)) = host.tombstones(|table| table.record(&key).expiring_creations()) else {
         return false;
     };
     let is_permanent =
-        read_json(host, lock, name, |json| json.outlives_creation(created_ms)).await == Some(true);
+        read_json(host, lock, name, |json| json.outlives_creations(count, created_ms)).await == Some(true);
     if is_permanent {
         change_deadlines(host, name, Tombstone::void_creation_deadlines);
     }

@@ -205,11 +205,12 @@ impl Tombstone {
         current.filter(|deadline| *deadline < NEVER)
     }
 
-    /// Returns the time of the earliest creation, if only creations have set deadlines, and these are not void.
-    pub(crate) fn expiring_creation_ms(&self) -> Option<u64> {
+    /// Returns the number of creations and the time of the earliest, if only they have set deadlines, and these are not void.
+    pub(crate) fn expiring_creations(&self) -> Option<(usize, u64)> {
         let deadlines = &self.expiry.as_ref()?.deadlines;
         let (first, _) = deadlines.first_key_value()?;
-        (*first != PERMANENT_KEY && deadlines.iter().all(is_of_creation)).then(|| first * CREATION_KEY_MS)
+        (*first != PERMANENT_KEY && deadlines.iter().all(is_of_creation))
+            .then(|| (deadlines.len(), first * CREATION_KEY_MS))
     }
 
     pub(crate) fn has_expiry(&self) -> bool {

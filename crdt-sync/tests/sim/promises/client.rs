@@ -103,7 +103,7 @@ impl<'a> Client<'a> {
     pub(super) fn create(&mut self, host: usize, name: Name, value: &Value) {
         self.edit(host, name, |json| {
             json.begin_creation();
-            if json.kind().is_none() { json.set(value.clone()).map(|()| json.end_creation()) } else { Ok(()) }
+            if json.kind().is_none() { json.set(value.clone()) } else { Ok(()) }
         });
     }
 

@@ -1,4 +1,5 @@
-//! Partitioned hosts create one name. One creation must win as a whole, with its expiry, and the others are conflicts.
+//! Partitioned hosts make the first write of one name, as after the loss of its owner's disk. The expiry time of a creation must
+//! not apply to a permanent document.
 
 use std::time::Duration;
 
@@ -25,17 +26,12 @@ enum Origin {
     Creation(Option<u64>),
 }
 
+fn password(host: usize) -> Value {
+    Value::from(format!("password of {host}"))
+}
+
 fn account(host: usize) -> Value {
-    let own = |field| Value::from(format!("{field} of {host}"));
-    let emails = Value::List(vec![own("email")]);
-    Value::Map(
-        [
-            ("password".into(), own("password")),
-            ("emails".into(), emails),
-            (format!("only {host}"), own("phone")),
-        ]
-        .into(),
-    )
+    Value::Map([("password".into(), password(host))].into())
 }
 
 fn with_client(count: usize, seed: u64, history: impl FnOnce(&mut Client<'_>)) {
@@ -62,7 +58,7 @@ impl Client<'_> {
                 Origin::Creation(None) => json.begin_creation(),
                 Origin::Creation(Some(_)) => json.begin_expiring_creation(),
             }
-            json.set(value.clone()).map(|()| json.end_creation())
+            json.set(value.clone())
         });
         assert!(is_written);
         if let Origin::Creation(Some(ttl_ms)) = origin {
@@ -71,14 +67,10 @@ impl Client<'_> {
         self.hosts.record(host, NAME).deadline_ms
     }
 
-    /// Returns the value, the sorted conflicts and the deadline that a host has.
-    fn outcome(&self, host: usize) -> Option<(Value, Vec<String>, Option<u64>)> {
+    /// Returns the password and the deadline that a host has.
+    fn outcome(&self, host: usize) -> Option<(Option<Value>, Option<u64>)> {
         let deadline = self.hosts.record(host, NAME).deadline_ms.filter(|at| *at < u64::MAX);
-        read(self.hosts, host, NAME, |json: &Json| {
-            let mut conflicts: Vec<_> = json.conflicts().iter().map(|it| format!("{:?}", it.value)).collect();
-            conflicts.sort();
-            (json.value(), conflicts, deadline)
-        })
+        read(self.hosts, host, NAME, |json: &Json| (json.value_at("/password"), deadline))
     }
 }
 
@@ -98,7 +90,7 @@ fn play_creations(client: &mut Client<'_>, seed: u64) {
     if client.rng.random_bool(0.5) {
         client.hosts.restart(writes[0].0).expect("a disk without faults");
     }
-    // Two of three hosts repair before they know the third creation.
+    // Two of three hosts meet before they know the third creation.
     client.partitioned.insert(client.rng.random_range(0..writes.len()));
     client.wait(3_000);
     client.partitioned.clear();
@@ -107,10 +99,7 @@ fn play_creations(client: &mut Client<'_>, seed: u64) {
     let find = |origin| writes.iter().find(|write| write.1 == origin);
     let (winner, origin, deadline) =
         *find(Origin::Put).or(find(Origin::Creation(None))).unwrap_or(&writes[0]);
-    let losers = client.members.iter().filter(|host| **host != winner);
-    let conflicts = losers.map(|host| format!("{:?}", account(*host))).collect();
-    let expected =
-        (origin != Origin::Creation(Some(SHORT_MS))).then(|| (account(winner), conflicts, deadline));
+    let expected = (origin != Origin::Creation(Some(SHORT_MS))).then(|| (Some(password(winner)), deadline));
     for host in &client.members {
         assert_eq!(
             client.outcome(*host),
@@ -121,7 +110,7 @@ fn play_creations(client: &mut Client<'_>, seed: u64) {
 }
 
 #[test]
-fn one_creation_wins_as_a_whole_with_its_expiry() {
+fn the_winning_first_write_decides_the_expiry() {
     for seed in super::seeds().filter(|seed| seed % 7 == 0) {
         with_client(2 + seed as usize % 2, seed, |client| play_creations(client, seed));
     }
@@ -135,7 +124,7 @@ fn a_creation_after_the_expiry_of_another_keeps_its_deadline() {
         client.isolate_all(2 * SHORT_MS);
         let deadline = client.begin_document(1, Origin::Creation(Some(LONG_MS)), &account(0));
         client.wait(3 * SHORT_MS);
-        assert_eq!(client.outcome(0), Some((account(0), Vec::new(), deadline)));
+        assert_eq!(client.outcome(0), Some((Some(password(0)), deadline)));
     });
 }
 
@@ -169,28 +158,4 @@ fn a_later_request_sets_the_expiry_of_merged_creations() {
         client.wait(3 * SHORT_MS);
         assert_eq!([0, 1].map(|host| client.outcome(host)), [None, None]);
     });
-}
-
-#[test]
-fn the_seats_of_the_winner_count_once_and_all_sales_are_charged() {
-    for (first, seats) in
-        [(Origin::Creation(None), [20, 8]), (Origin::Creation(None), [8, 20]), (Origin::Put, [10, 10])]
-    {
-        with_client(2, 1, |client| {
-            for (host, origin) in [(0, first), (1, Origin::Creation(None))] {
-                client.isolate_all(500);
-                client.begin_document(host, origin, &Value::from([("seats", seats[host])]));
-                client.isolate_all(2_000);
-                assert!(client.sell_now(host, NAME, 2));
-            }
-            client.wait(5_000);
-            assert_eq!([0, 1].map(|host| client.number(host, NAME, "/seats")), [Some(seats[0] - 4); 2]);
-            let mut sold = 0;
-            for host in [0, 1].repeat(25) {
-                sold += i64::from(client.sell_now(host, NAME, 1));
-                client.wait(500);
-            }
-            assert_eq!(sold, seats[0] - 4, "{first:?}, {seats:?}");
-        });
-    }
 }
