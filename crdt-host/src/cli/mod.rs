@@ -52,7 +52,11 @@ fn error_text(error: impl ToString) -> String {
 
 /// Runs the asynchronous part of a short command.
 fn block_on<T>(task: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(error_text)?.block_on(task)
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(error_text)?;
+    let result = runtime.block_on(task);
+    // A drop would wait for a DNS lookup that has timed out.
+    runtime.shutdown_background();
+    result
 }
 
 /// Formats a size for display.

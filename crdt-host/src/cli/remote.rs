@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, Request, Response, Uri, header};
-use crdt_host::client::{connect, exchange};
+use crdt_host::client::{NoResponse, connect, exchange};
 use crdt_host::file::read_text;
 use crdt_host::health::one_line;
 use crdt_host::pace;
@@ -19,6 +19,9 @@ use super::{block_on, error_text, print};
 
 /// The idle timeout for responses. It is long because the host reads all documents before it sends a backup.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The timeout for a response that the host gives from memory. It exceeds the timeout for the connection, which has a
+/// more exact error.
+pub(crate) const QUICK_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum size of a JSON response.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 pub(crate) const NEEDS_TOKEN: &str = "set CRDT_HOST_TOKEN or --token-file to a valid token";
@@ -52,9 +55,9 @@ impl Connection {
                 closed => closed.insert(connect(uri, &settings.url_ca, "--url-ca").await?),
             };
             sender.ready().await.map_err(error_text)?;
-            sender.send_request(request).await.map_err(error_text)
+            Ok(sender.send_request(request).await.map_err(error_text)?)
         };
-        let (head, body) = timeout(time_limit, response).await.map_err(|_| "timed out")??.into_parts();
+        let (head, body) = within(time_limit, response).await.map_err(error_text)?.into_parts();
         let body = pace::read_answer(Body::new(body), Self::MAX_PAGE_BYTES, IDLE_TIMEOUT).await?;
         // Reconnect after a server error, so that a load balancer can choose another host. After 413, the host closes
         // the connection.
@@ -90,20 +93,10 @@ pub(crate) async fn request(
     path: &str,
     time_limit: Duration,
 ) -> Result<Response<Body>, String> {
-    let base = url(settings);
-    let (uri, request) = prepare(settings, &base, method, path, &[], Body::empty())?;
-    // A wrong address fails earlier, with the timeout for the connection.
-    let Ok(response) = timeout(time_limit, exchange(&uri, request, &settings.url_ca, "--url-ca")).await
-    else {
-        return Err(format!(
-            "no answer from {base}: it accepted the connection, but sent no response in {time_limit:?}; check whether the host is \
-             frozen or overloaded"
-        ));
-    };
-    let ca_hint = if base.starts_with("https") { ", and its CA certificate with --url-ca" } else { "" };
-    let response = response.map_err(|error| {
-        format!("no answer from {base}: {error}; set the host's address with --url{ca_hint}")
-    })?;
+    if time_limit > QUICK_TIMEOUT {
+        probe(settings).await?;
+    }
+    let response = send(settings, method, path, time_limit).await?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
@@ -113,7 +106,41 @@ pub(crate) async fn request(
         401 => NEEDS_TOKEN,
         _ => body["error"].as_str().unwrap_or("the server is not a crdt-host of this version; check --url"),
     };
-    Err(format!("{base} answers {status}: {reason}"))
+    Err(format!("{} answers {status}: {reason}", url(settings)))
+}
+
+/// Checks that a server responds at all. During a request that can take long, a frozen host looks like a busy one.
+pub(crate) async fn probe(settings: &Settings) -> Result<(), String> {
+    send(settings, Method::GET, "/live", QUICK_TIMEOUT).await.map(drop)
+}
+
+/// Sends a request on a new connection. Returns a response with any status.
+async fn send(
+    settings: &Settings,
+    method: Method,
+    path: &str,
+    time_limit: Duration,
+) -> Result<Response<Body>, String> {
+    let base = url(settings);
+    let (uri, request) = prepare(settings, &base, method, path, &[], Body::empty())?;
+    within(time_limit, exchange(&uri, request, &settings.url_ca, "--url-ca")).await.map_err(|error| {
+        let hint = match error {
+            NoResponse::Silent(_) => "",
+            NoResponse::Failed(_) if base.starts_with("https") => {
+                "; set the host's address with --url, and its CA certificate with --url-ca"
+            }
+            NoResponse::Failed(_) => "; set the host's address with --url",
+        };
+        format!("no answer from {base}: {error}{hint}")
+    })
+}
+
+/// Limits the wait for a response. A wrong address fails earlier, with the timeout for the connection.
+async fn within<T>(
+    time_limit: Duration,
+    response: impl Future<Output = Result<T, NoResponse>>,
+) -> Result<T, NoResponse> {
+    timeout(time_limit, response).await.map_err(|_| NoResponse::Silent(time_limit))?
 }
 
 /// Builds the URI and the authenticated request for `path` on the host at `base`.

@@ -1,7 +1,5 @@
 //! The `status` command: a human-readable summary of a running host.
 
-use std::time::Duration;
-
 use axum::http::Method;
 use crdt_host::health::one_line;
 use serde_json::Value;
@@ -9,12 +7,9 @@ use serde_json::Value;
 use super::settings::Settings;
 use super::{megabytes, pluralize, print, remote};
 
-/// A host answers from memory. The limit exceeds the timeout for the connection, which has a more exact error.
-const TIME_LIMIT: Duration = Duration::from_secs(15);
-
 /// Prints the state of the host. Fails if the host is not ready.
 pub(crate) fn show(settings: &Settings) -> Result<(), String> {
-    let status = remote::request_json(settings, Method::GET, "/status", TIME_LIMIT)?;
+    let status = remote::request_json(settings, Method::GET, "/status", remote::QUICK_TIMEOUT)?;
     let is_ready = status["ready"].as_bool().ok_or("the response is not from crdt-host; check --url")?;
     let field = |name: &str| cell(&status[name]);
     let count = |name: &str, noun| pluralize(status[name].as_u64().unwrap_or(0), noun);
@@ -34,7 +29,7 @@ pub(crate) fn show(settings: &Settings) -> Result<(), String> {
         [
             "conflicts".to_owned(),
             format!(
-                "{} open, {} seen since the start",
+                "{} open, {} seen since the start; only overwritten values count",
                 cell(&status["conflicts"]["open"]),
                 cell(&status["conflicts"]["total"])
             ),

@@ -91,7 +91,8 @@ async fn download(uri: &Uri, authorities: &Path) -> Result<Vec<u8>, String> {
         .header(header::ACCEPT_ENCODING, "gzip")
         .header(header::USER_AGENT, concat!("crdt-host/", env!("CARGO_PKG_VERSION")));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
-    let response = client::exchange(uri, request, authorities, "--jwt-ca").await?;
+    let response =
+        client::exchange(uri, request, authorities, "--jwt-ca").await.map_err(|error| error.to_string())?;
     match response.status() {
         StatusCode::OK => {}
         status if status.is_redirection() => {

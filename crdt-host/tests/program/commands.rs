@@ -1,9 +1,10 @@
 //! Command-line options, environment variables and operator commands.
 
 mod mistakes;
+mod timeouts;
 
 use std::fs;
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 use std::process::Command;
 
 use crdt_sync::Identity;
@@ -256,16 +257,6 @@ fn the_doctor_finds_a_data_folder_that_cannot_be_made() {
     fs::write(dir.join("file"), "").unwrap();
     let text = expect(&["doctor", "--data", &dir.join("file/data"), "--http", "127.0.0.1:0"], 1, "failed");
     assert!(text.contains("FAIL data:") && text.contains("is not a directory"), "{text}");
-}
-
-#[test]
-fn status_names_a_frozen_host_as_the_cause() {
-    // The system accepts connections for a frozen process too.
-    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", frozen.local_addr().unwrap());
-    let text =
-        expect(&["status", "--url", &url], 1, "sent no response in 15s; check whether the host is frozen");
-    assert!(!text.contains("--url"), "{text}");
 }
 
 #[test]

@@ -32,6 +32,7 @@ fn each_member_has_one_row_and_lag_and_conflicts_survive_a_restart() {
     oslo.change("PUT /documents/a", "2");
     oslo.change(&format!("POST /admin/add-peer/{}", tokyo.peer_addr), "");
     until("the conflict", || status(&tokyo).contains("conflicts  1 open"));
+    assert!(status(&tokyo).contains("; only overwritten values count\n"));
     // Add a member that has already connected, using another notation of its address.
     tokyo.change(
         &format!("POST /admin/add-peer/{}", oslo.peer_addr.replace("127.0.0.1", "[::ffff:127.0.0.1]")),
