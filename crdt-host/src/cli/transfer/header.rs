@@ -38,6 +38,8 @@ impl Header {
             found = samples.filter(|table| table.sample.len() > table.title_rows).max_by_key(Self::rank);
         }
         let Some(mut found) = found else {
+            // The escapes reveal an invisible character in the name of a column.
+            let first = format!("{first:?}");
             return Err(ReadError::File(format!(
                 "found no header with the column `{}`; name the columns of the ids with --id, or number the rows with --id '#', and remove any title above the header; the first row is: {first:.200}",
                 id.names.join("` or `")

@@ -11,6 +11,9 @@ use crate::cli::error_text;
 pub(super) const SAMPLE_BYTES: usize = 64 << 10;
 /// Bounds the memory for a record that never ends.
 const MAX_RECORD: usize = 64 << 20;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+/// A surrogate in the form of UTF-8, where it is invalid. It stands for invalid UTF-16, so that only its record fails.
+const HALF_CHARACTER: &[u8] = b"\xed\xa0\x80";
 
 /// The magic bytes of unsupported formats, each with advice for the user.
 const SIGNATURES: [(&[u8], &str); 6] = [
@@ -53,14 +56,17 @@ impl Input {
         if let Some((_, advice)) = SIGNATURES.iter().find(|(start, _)| first.starts_with(start)) {
             return Err(format!("the file is {advice}"));
         }
-        if let Some((encoding, mark_len)) = Encoding::for_bom(&first) {
-            stream.read_exact(&mut [0; 3][..mark_len]).map_err(error_text)?;
-            // UTF-8 is checked for each record, so that an invalid byte skips only its own.
-            if encoding != UTF_8 {
-                let decoder = Some(encoding.new_decoder_without_bom_handling());
-                stream = Box::new(Decoded { stream, decoder, text: Cursor::default() });
-            }
+        // UTF-8 is checked for each record, so that an invalid byte skips only its own.
+        if let Some((encoding, _)) = Encoding::for_bom(&first)
+            && encoding != UTF_8
+        {
+            let decoder = Some(encoding.new_decoder_without_bom_handling());
+            stream = Box::new(Decoded { stream, decoder, text: Cursor::default() });
         }
+        // A program that reads a mark as text adds another one when it saves the file.
+        let start = look_ahead(&mut stream, SAMPLE_BYTES)?;
+        let marks = start.chunks(BYTE_ORDER_MARK.len()).take_while(|bytes| *bytes == BYTE_ORDER_MARK).count();
+        stream.read_exact(&mut vec![0; marks * BYTE_ORDER_MARK.len()]).map_err(error_text)?;
         let head = look_ahead(&mut stream, SAMPLE_BYTES)?;
         if head.trim_ascii().is_empty() {
             return Err("the file is empty".to_owned());
@@ -163,6 +169,12 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 /// Validates UTF-8. Other encodings are rejected, because a code page cannot be detected from the bytes.
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, ReadError> {
     str::from_utf8(bytes).map_err(|error| {
+        if let [0xed, 0xa0..=0xbf, 0x80..=0xbf, ..] = bytes[error.valid_up_to()..] {
+            return ReadError::Record(
+                "the record has half a character, such as an unpaired surrogate of UTF-16; remove it, and save the file as UTF-8"
+                    .to_owned(),
+            );
+        }
         let byte = bytes[error.valid_up_to()];
         ReadError::Record(format!("the byte 0x{byte:02X} is not UTF-8; if the encoding is another one, such as Windows-1252, save the file as UTF-8; mysql needs --default-character-set=utf8mb4 and --binary-as-hex"))
     })
@@ -184,7 +196,7 @@ struct Decoded {
     stream: Stream,
     /// `None` after the end of the stream.
     decoder: Option<Decoder>,
-    text: Cursor<String>,
+    text: Cursor<Vec<u8>>,
 }
 
 impl Read for Decoded {
@@ -194,15 +206,25 @@ impl Read for Decoded {
         {
             let mut bytes = Vec::new();
             let is_last = self.stream.by_ref().take(8 << 10).read_to_end(&mut bytes)? < 8 << 10;
-            // Two bytes of UTF-16 become at most three, so the text always fits.
-            let mut text = String::with_capacity(16 << 10);
-            let (result, _) = decoder.decode_to_string_without_replacement(&bytes, &mut text, is_last);
+            self.text = Cursor::new(decode(decoder, &bytes, is_last));
             self.decoder.take_if(|_| is_last);
-            if result != DecoderResult::InputEmpty {
-                return Err(io::Error::other("invalid or truncated UTF-16; save the file as UTF-8"));
-            }
-            self.text = Cursor::new(text);
         }
         self.text.read(to)
+    }
+}
+
+/// Decodes the next bytes of a stream. Each invalid sequence becomes a [`HALF_CHARACTER`].
+fn decode(decoder: &mut Decoder, mut bytes: &[u8], is_last: bool) -> Vec<u8> {
+    let mut text = Vec::new();
+    let mut part = [0; 4 << 10];
+    loop {
+        let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, &mut part, is_last);
+        bytes = &bytes[read..];
+        text.extend_from_slice(&part[..written]);
+        match result {
+            DecoderResult::InputEmpty => return text,
+            DecoderResult::OutputFull => {}
+            DecoderResult::Malformed(..) => text.extend_from_slice(HALF_CHARACTER),
+        }
     }
 }

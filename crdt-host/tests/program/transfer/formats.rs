@@ -59,6 +59,24 @@ fn utf16_is_imported_exactly_or_rejected() {
 }
 
 #[test]
+fn half_a_surrogate_pair_fails_only_its_record_and_names_the_line() {
+    let site = Site::new(&[]);
+    // The first half is in the sample for the format, and the second one is far behind it.
+    let table = format!("\u{feff}id,a\n1,?\n2,{}\n3,!x\n4,😀\n", "x".repeat(100_000));
+    let units = table.encode_utf16().map(|unit| match u8::try_from(unit) {
+        Ok(b'?') => 0xd83d,
+        Ok(b'!') => 0xde00,
+        _ => unit,
+    });
+    let file = units.flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let output = site.import(file, &[], 1, "2 created, 0 existing, 0 skipped, 2 failed");
+    for line in [2, 4] {
+        assert!(output.contains(&format!("in:{line}: the record has half a character")), "{output}");
+    }
+    assert_eq!(site.get("4"), json!({"id": "4", "a": "😀"}));
+}
+
+#[test]
 fn mongodb_extended_json_becomes_plain_values() {
     let site = Site::new(&[]);
     let nan = json!({"$numberDouble": "NaN"});

@@ -94,10 +94,21 @@ fn only_an_unquoted_null_marker_is_null() {
 #[test]
 fn a_byte_order_mark_between_joined_files_enters_no_name() {
     let site = Site::new(&[]);
-    site.import("\u{feff}\u{feff}a\nx", &["--id", "#"], 1, "begins with a byte order mark");
+    site.import("\n\u{feff}a\nx", &["--id", "#"], 1, "begins with a byte order mark");
+    site.import("\n\u{feff}id,a\n1,x", &[], 1, r#"the first row is: "\u{feff}id,a""#);
     let joined = "\u{feff}id,a\n1,x\n\u{feff}2,y\n\u{feff}\"3\",z\n4,w\n";
     site.import(joined, &[], 1, "in:3: the row begins with a byte order mark");
     assert_eq!(site.values(""), json!([{"id": "1", "a": "x"}, {"id": "4", "a": "w"}]));
+}
+
+#[test]
+fn a_file_can_begin_with_several_byte_order_marks() {
+    let site = Site::new(&[]);
+    let utf16 = "\u{feff}\u{feff}id,a\n2,x".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    site.import("\u{feff}\u{feff}id,a\n1,x", &[], 0, "1 created");
+    site.import(utf16, &[], 0, "1 created");
+    site.import("\u{feff}\u{feff}\u{feff}[{\"id\": 3}]", &[], 0, "1 created");
+    assert_eq!(site.values(""), json!([{"id": "1", "a": "x"}, {"id": "2", "a": "x"}, {"id": 3}]));
 }
 
 #[test]
