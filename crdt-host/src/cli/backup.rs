@@ -1,7 +1,7 @@
 //! The commands for the store: backup, restore and compact.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use axum::http::{Method, header};
@@ -93,7 +93,18 @@ pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> 
 /// Compacts the store of a stopped host, and removes the SQLite copy that serves queries.
 pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     let store = existing_store(settings)?;
-    let sizes = RedbStore::compact_file(&store).map_err(|error| explain(&error, "stop it first"))?;
+    // The erasure writes a second copy of the documents, which are no larger than their file.
+    let needed_bytes = store.metadata().map_err(error_text)?.len().next_multiple_of(1_000_000);
+    let sizes = RedbStore::compact_file(&store).map_err(|error| match error.fault {
+        StoreFault::Disk { kind: ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge, .. } => {
+            format!(
+                "{error}; no data is lost, but the erasure is incomplete, so removed values can remain; the command \
+                 needs up to {} of free space, so free that and run it again",
+                megabytes(needed_bytes)
+            )
+        }
+        _ => explain(&error, "stop it first"),
+    })?;
     crdt_host::remove_query_copy(&store)
         .map_err(|error| format!("cannot remove the query database: {error}"))?;
     print(&format!(

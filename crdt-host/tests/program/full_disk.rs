@@ -6,7 +6,7 @@ use std::process::Command;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
 
-use crate::{Dir, Host, until};
+use crate::{Dir, Host, expect, run_command, until};
 
 const BUDGET_BYTES: usize = 1 << 20;
 /// A loaded document takes more memory than this.
@@ -67,4 +67,27 @@ fn a_full_disk_rejects_documents_beyond_the_budget_but_no_reads_and_the_host_rec
     assert_eq!(host.get("/documents/large"), large);
     assert_has(&host, "new", accepted + 1);
     assert_has(&host, "old", STORED_DOCUMENTS);
+}
+
+#[test]
+fn a_compaction_without_space_names_the_need_and_the_incomplete_erasure() {
+    let dir = Dir::new();
+    let compact = ["compact", "--data", &dir.join("")];
+    let large = json!("x".repeat(500_000));
+    let host = start(&dir);
+    host.change("PUT /documents/large", &large.to_string());
+    assert!(host.stop());
+    // Afterwards, the file has no room for a second copy.
+    expect(&compact, 0, "before");
+    let file_bytes = fs::metadata(dir.join("documents.redb")).unwrap().len();
+
+    // The unit of the limit is 512 bytes.
+    let script = format!(r#"trap "" XFSZ; ulimit -f {}; exec "$@""#, file_bytes / 512);
+    let (code, text) = run_command(
+        Command::new("sh").args(["-c", &script, "sh", env!("CARGO_BIN_EXE_crdt-host")]).args(compact),
+    );
+    let need = format!("needs up to {}.0 MB of free space", file_bytes.div_ceil(1_000_000));
+    assert!(code == 1 && text.contains("the erasure is incomplete") && text.contains(&need), "{text}");
+    expect(&compact, 0, "before");
+    assert_eq!(start(&dir).get("/documents/large"), large);
 }
