@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crdt_core::{Doc, Dot, Json, ReplicaId};
 use crdt_sync::host::DeletionMark;
-use crdt_sync::{Node, NodeError, Token};
+use crdt_sync::{Host, Node, NodeError, Token};
 
 /// A token lists at most this many writers, and so has less than 200 characters.
 const MAX_WRITERS: usize = 5;
@@ -36,7 +36,7 @@ struct TokenCache {
 /// Invariant: a host with the updates of `writers` and of its floor has every update of `vector`, except raises.
 #[derive(Debug)]
 struct IssuedToken {
-    deletions: Option<DeletionMark>,
+    deletions: DeletionMark,
     writers: Vector,
     vector: Vector,
 }
@@ -46,6 +46,7 @@ impl Floors {
     /// same name.
     pub(crate) fn writers(
         &self,
+        host: &Host,
         node: &Node<Json>,
         deletions: Option<DeletionMark>,
     ) -> Result<Vector, NodeError> {
@@ -54,7 +55,9 @@ impl Floors {
         if writers.len() <= MAX_WRITERS {
             return Ok(writers);
         }
-        let last = cache().by_name.get(node.document()).filter(|last| last.deletions == deletions).cloned();
+        let last = cache().by_name.get(node.document()).cloned();
+        // A mark includes its time of issue, so two marks of the same deletions are not equal.
+        let last = last.filter(|last| host.compare_deletions(node.document(), last.deletions).is_eq());
         if let Some(extended) = last.and_then(|last| last.extend_to(node, &vector)) {
             writers = extended;
         }
@@ -66,6 +69,7 @@ impl Floors {
             })?;
             (writers, vector) = above_floor(node)?;
         }
+        let deletions = deletions.unwrap_or_default();
         cache().insert(node.document(), IssuedToken { deletions, writers: writers.clone(), vector });
         Ok(writers)
     }

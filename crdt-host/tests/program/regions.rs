@@ -1,5 +1,6 @@
 //! Clients that use several hosts.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::json;
 
 use crate::{Dir, Host, run, until};
@@ -150,8 +151,27 @@ fn state_transfers(hosts: &[Host]) -> u64 {
     hosts.iter().map(received_by).sum()
 }
 
+/// Returns the writers in the header line of a session token. The deletion mark before them changes with the time.
+fn writers(session: &str) -> Vec<u8> {
+    let token = BASE64_URL_SAFE_NO_PAD.decode(session["crdt-after:".len()..].trim()).unwrap();
+    token[5 + usize::from(token[4])..].to_vec()
+}
+
 #[test]
 fn concurrent_reads_cause_no_chain_of_writes() {
+    check_concurrent_reads(|_| {});
+}
+
+#[test]
+fn concurrent_reads_of_a_reused_name_cause_no_chain_of_writes() {
+    check_concurrent_reads(|host| {
+        host.change("PUT /documents/d?copies=6", "1");
+        until("the deletion", || host.request("DELETE /documents/d?copies=6", "").0 == 200);
+    });
+}
+
+/// Seven hosts write one document, and then only read it. `prepare` runs before the document is created.
+fn check_concurrent_reads(prepare: impl Fn(&Host)) {
     let dir = Dir::new();
     let names = ["a", "b", "c", "d", "e", "f", "g"];
     assert!(run(&[&["certs", "--dir", &dir.join("certs")], &names[..]].concat()).status.success());
@@ -162,6 +182,7 @@ fn concurrent_reads_cause_no_chain_of_writes() {
     for host in &hosts {
         until("all are linked", || host.request("PUT /documents/linked?copies=6", "1").0 == 200);
     }
+    prepare(&hosts[0]);
     hosts[0].change("PUT /documents/d?copies=6", r#"{"old": 1}"#);
     // A session token names the last update of a host that raised the floor, so any further raise changes the token.
     let token = |host: &Host| host.header(READ, "", "", SESSION);
@@ -176,7 +197,7 @@ fn concurrent_reads_cause_no_chain_of_writes() {
         // After the partition, a host can catch up by state transfer. It then sees no individual updates, so it may
         // raise the floor again.
         let later = read_all();
-        if later == tokens {
+        if later.iter().zip(&tokens).all(|(later, token)| writers(later) == writers(token)) {
             break tokens;
         }
         until("the state transfer that explains a raise", || state_transfers(&hosts) > before);

@@ -142,7 +142,7 @@ impl SessionToken {
         };
         let writers = match node {
             Ok(Some(node)) if !node.is_deleted() => {
-                app.floors.writers(&node, deletions).ok().map(Vec::from_iter)
+                app.floors.writers(app.documents.host(), &node, deletions).ok().map(Vec::from_iter)
             }
             Ok(_) => Some(Vec::new()),
             Err(_) => None,
