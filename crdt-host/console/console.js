@@ -8,10 +8,16 @@ const VIEWS = new Map(Object.entries({ document: documentView, query: queryView,
 const PAUSE_MS = { least: 1000, most: 15_000 };
 /** The pause is this many times as long as the load, so that a large document does not keep the host busy. */
 const PAUSE_FACTOR = 5;
+/** After this wait, a view is no longer live. Its request goes on, because a large document can take longer. */
+const OVERDUE_MS = 3000;
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 const signOut = /** @type {HTMLElement} */ (document.getElementById("sign-out"));
 let visit = new AbortController();
+/** The scroll positions by history entry. The browser would restore one before the content has arrived. @type {Map<number, number>} */
+const scrollPositions = new Map();
+/** The history entry whose content is shown, or `null` until it has loaded. @type {number | null} */
+let shownEntry = null;
 
 /** @param {string} token */
 function useToken(token) {
@@ -45,7 +51,22 @@ async function pause(loadMs) {
   if (document.hidden) await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
 }
 
+/** Saves the scroll position of the former view, and gives a new history entry its id. */
+function leaveEntry() {
+  if (shownEntry !== null) scrollPositions.set(shownEntry, scrollY);
+  shownEntry = null;
+  if (history.state === null) history.replaceState(Math.random(), "");
+  scrollTo(0, 0);
+}
+
+/** Returns to the saved position after the first load, unless the reader has scrolled meanwhile. */
+function resumeEntry() {
+  if (shownEntry === null && scrollY === 0) scrollTo(0, scrollPositions.get(history.state) ?? 0);
+  shownEntry = history.state;
+}
+
 async function show() {
+  leaveEntry();
   visit.abort();
   visit = new AbortController();
   const { signal } = visit;
@@ -62,21 +83,32 @@ async function show() {
   replace(main, element("h1", "", title), controls, alert, content);
   if (document.activeElement === document.body) main.focus({ preventScroll: true });
 
+  function markOverdue() {
+    if (!isLive || content.classList.contains("stale")) return;
+    replace(alert, notice("The host has not answered yet, so this view may be out of date.", "warning"));
+    content.classList.add("stale");
+  }
+
   while (!signal.aborted) {
     const begun = performance.now();
-    const failure = await load().then(() => null, (error) => (error instanceof Failure ? error : new Failure(200, { error: String(error) })));
+    const overdue = setTimeout(markOverdue, OVERDUE_MS);
+    const outcome = await load().catch((error) => (error instanceof Failure ? error : new Failure(200, { error: String(error) })));
+    clearTimeout(overdue);
     if (signal.aborted) return;
+    const failure = outcome instanceof Failure ? outcome : null;
     if (failure?.status === 401) return askForToken(failure);
     const message = failure ? describe(failure) : new Text();
     // A screen reader would repeat an equal message.
     if (message.textContent !== alert.textContent) replace(alert, message);
     content.classList.toggle("stale", Boolean(failure));
     content.hidden = failure?.isTemporary === false;
-    if (!isLive && !failure?.isTemporary) return;
+    if (!failure) resumeEntry();
+    if (!isLive && outcome !== "incomplete" && !failure?.isTemporary) return;
     await pause(performance.now() - begun);
   }
 }
 
+history.scrollRestoration = "manual";
 signOut.onclick = () => useToken("");
 addEventListener("hashchange", show);
 show();

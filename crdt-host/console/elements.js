@@ -50,11 +50,48 @@ export function form(label, field, action, submit) {
 }
 
 /**
- * Replaces the children. The focus moves to the new element with the same id.
+ * Records one end of a selection by its path from the nearest element with an id. The result finds that position among
+ * new elements, unless the text before it has changed.
+ * @param {Node} node @param {number} offset
+ * @returns {() => [Node, number] | null}
+ */
+function markPosition(node, offset) {
+  /** @type {number[]} */
+  const path = [];
+  let base = node;
+  while (base.parentNode && !(base instanceof Element && base.id)) {
+    path.unshift([...base.parentNode.childNodes].findIndex((child) => child === base));
+    base = base.parentNode;
+  }
+  return () => {
+    const start = base instanceof Element ? document.getElementById(base.id) : document;
+    const found = path.reduce((parent, index) => parent?.childNodes[index], /** @type {Node | null | undefined} */ (start));
+    if (!found || found.nodeValue?.slice(0, offset) !== node.nodeValue?.slice(0, offset)) return null;
+    return found instanceof Text || offset <= found.childNodes.length ? [found, offset] : null;
+  };
+}
+
+/** Returns a function that selects the same text again, if its elements were replaced. */
+function markSelection() {
+  const selection = getSelection();
+  if (!selection?.anchorNode || !selection.focusNode || selection.isCollapsed) return null;
+  const { anchorNode, focusNode } = selection;
+  const marks = [markPosition(anchorNode, selection.anchorOffset), markPosition(focusNode, selection.focusOffset)];
+  return () => {
+    if (anchorNode.isConnected && focusNode.isConnected) return;
+    const [anchor, focus] = marks.map((find) => find());
+    if (anchor && focus) selection.setBaseAndExtent(...anchor, ...focus);
+  };
+}
+
+/**
+ * Replaces the children. The focus and the selection move to the new elements with the same ids.
  * @param {HTMLElement} parent @param {Child[]} children
  */
 export function replace(parent, ...children) {
   const focused = document.activeElement?.id;
+  const selectAgain = markSelection();
   parent.replaceChildren(...children);
   if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  selectAgain?.();
 }

@@ -3,7 +3,7 @@
 /** @typedef {null | boolean | number | bigint | string | object} Json */
 /** @typedef {Record<string, string>} Kinds By JSON Pointer. */
 /** @typedef {{error?: string, location?: string}} Problem */
-/** @typedef {{status: number, headers: Record<string, string>, body: {value: Json, kinds: Kinds, yjs?: true} & Problem}} Read */
+/** @typedef {{status: number, headers: Record<string, string>, body: {value: Json, kinds: Kinds, yjs?: true, partial?: true} & Problem}} Read */
 
 const TIMEOUT_MS = 60_000;
 /** The limits of one search for prefixes. */
@@ -68,7 +68,25 @@ export async function ask(path, signal, body) {
 export async function list(page, signal) {
   /** @type {{json: string[], headers: Headers}} */
   const { json: names, headers } = await ask(`documents?${new URLSearchParams(page)}`, signal);
-  return { names, hasMore: headers.has("link"), elsewhere: new URLSearchParams(headers.get("crdt-elsewhere") ?? "").getAll("prefix") };
+  const elsewhere = new URLSearchParams(headers.get("crdt-elsewhere") ?? "").getAll("prefix");
+  return { names, hasMore: headers.has("link"), isIncomplete: headers.has("crdt-incomplete"), elsewhere };
+}
+
+/**
+ * Sets the bookmark of a valid query. The query stays a text, so that its numbers keep their digits.
+ * @param {string} query @param {string} bookmark
+ */
+export function withBookmark(query, bookmark) {
+  const field = `"bookmark":${JSON.stringify(bookmark)}`;
+  let depth = 0;
+  // The host rejects a second bookmark. A string can contain braces, and a selector can have a field of this name.
+  for (const { 0: token, 1: old, index } of query.matchAll(/"bookmark"\s*:\s*(null|"[^"\\]*")|"(?:[^"\\]|\\.)*"|[{}]/g)) {
+    if (old && depth === 1) return query.slice(0, index) + field + query.slice(index + token.length);
+    if (token === "{") depth += 1;
+    if (token === "}") depth -= 1;
+  }
+  const comma = /^\s*\{\s*\}/.test(query) ? "" : ",";
+  return query.replace(/\}\s*$/, () => `${comma}${field}}`);
 }
 
 /** Finds the prefixes that continue a prefix up to the next slash. It skips the names below each of them. */
@@ -79,6 +97,8 @@ export class PrefixSearch {
   documents = [];
   /** The last prefix or name that the search has passed, or `null` at the end. @type {string | null} */
   position;
+  /** Whether the host lacked documents during any step. */
+  isIncomplete = false;
   #prefix;
   #requests = 0;
 
@@ -95,6 +115,7 @@ export class PrefixSearch {
       const limit = isPrefix || !this.position ? STEP.usual : STEP.flat;
       const page = await list({ prefix: this.#prefix, after: isPrefix ? this.position + LAST : this.position, limit }, signal);
       this.#requests += 1;
+      this.isIncomplete ||= page.isIncomplete;
       this.#add(page);
     }
   }

@@ -45,12 +45,12 @@ export class Tree {
     const mark = kind ? badge(kind) : "";
     if (typeof value === "string") {
       const start = (/** @type {number} */ count) => [label, element("span", "string", JSON.stringify(value.slice(0, count))), mark];
-      return this.inPortions(id, value.length, "characters", start);
+      return Object.assign(this.inPortions(id, value.length, "characters", start), { id });
     }
-    if (value === null || typeof value !== "object") return element("div", "", label, element("span", "scalar", String(value)), mark);
+    if (value === null || typeof value !== "object") return element("div", { id }, label, element("span", "scalar", String(value)), mark);
     const isList = Array.isArray(value);
     const entries = Object.entries(value);
-    if (entries.length === 0) return element("div", "", label, isList ? "[]" : "{}", mark);
+    if (entries.length === 0) return element("div", { id }, label, isList ? "[]" : "{}", mark);
 
     const first = entries.slice(0, 3).map(([key, item]) => (isList ? "" : `${key.slice(0, 24)}: `) + brief(item));
     const preview = element("span", "preview", ` ${first.join(", ")}${entries.length > 3 ? ", …" : ""}`);

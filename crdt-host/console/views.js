@@ -1,13 +1,16 @@
 // The views. The fragment of the address has the name of a view and all its parameters.
 
 import { badge, counted, element, form, notice, replace, table } from "./elements.js";
-import { PrefixSearch, ask, list, pathOf, read } from "./requests.js";
+import { PrefixSearch, ask, list, pathOf, read, withBookmark } from "./requests.js";
 import { Tree } from "./tree.js";
 
 /** @import { Json } from "./requests.js" */
 /**
- * @typedef {{title: string, controls?: Node, isLive?: boolean, load: () => Promise<void>}} Page `load` fills the content.
+ * @typedef {{title: string, controls?: Node, isLive?: boolean, load: () => Promise<"incomplete" | void>}} Page `load` fills the
+ *   content. It runs again while its result is incomplete.
  * @typedef {(parameters: Partial<Record<string, string>>, content: HTMLElement, signal: AbortSignal) => Page} View
+ * @typedef {{docs: {name: string, value: Json}[], bookmark: string | null, count?: number, sum?: Record<string, Json>,
+ *   parts?: string[], incomplete?: true}} Matches
  * @typedef {{name: string, addresses: string[], missed: boolean}} Member
  * @typedef {{name?: string, linked: boolean, state: string, address?: string, configured?: string, lag_documents?: number,
  *   lag_seconds?: number, last_error?: string}} Peer
@@ -17,13 +20,14 @@ import { Tree } from "./tree.js";
  */
 
 const PAGE_SIZE = "50";
+const INCOMPLETE = "This result may be incomplete, because the host is still catching up with its peers. It refreshes until it is complete.";
 const FIRST_QUERY = '{\n  "prefix": "",\n  "selector": {},\n  "limit": 25\n}';
 
 /** @param {string} view @param {Record<string, string>} parameters */
 const address = (view, parameters) => `#${view}?${new URLSearchParams(parameters)}`;
 
 /** @param {string} name */
-const documentLink = (name) => element("a", { href: address("document", { name }), className: "name" }, name);
+const documentLink = (name) => element("a", { id: `name:${name}`, href: address("document", { name }), className: "name" }, name);
 
 /** @param {string} prefix @param {string} href */
 const prefixLink = (prefix, href) => element("a", { href, className: "name" }, `${prefix}*`);
@@ -65,34 +69,48 @@ function prefixCard({ prefixes, documents, position }, prefix, from, shown) {
 }
 
 /** @param {Awaited<ReturnType<typeof list>>} page @param {string} prefix @param {string} after */
-function nameTable({ names, hasMore }, prefix, after) {
+function nameTable({ names, hasMore, isIncomplete }, prefix, after) {
+  const soFar = isIncomplete ? " so far" : "";
   if (names.length === 0) {
-    return [notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read.`)];
+    return [notice(`This host has no ${after && "further "}documents ${prefix && "with this prefix "}that you may read${soFar}.`)];
   }
   const next = hasMore ? address("documents", { prefix, after: names[names.length - 1] }) : null;
-  const pages = pager(`${counted(names.length, "document")} on this page`, after && address("documents", { prefix }), next);
+  const pages = pager(`${counted(names.length, "document")} on this page${soFar}`, after && address("documents", { prefix }), next);
   return [pages, table(["Name"], names.map((name) => [documentLink(name)]))];
 }
 
 /** The table of names starts behind `after`, and the prefixes above its first page start behind `from`. @type {View} */
 export function listView({ prefix = "", after = "", from = "" }, content, signal) {
-  const field = element("input", { value: prefix, placeholder: "for example orders/" });
-  const controls = form("Name begins with", field, "List", (prefix) => go(address("documents", { prefix })));
-  const search = new PrefixSearch(prefix, from);
+  // A prefix is shown with a star, so the field accepts one. A prefix that ends in a star therefore needs two.
+  const field = element("input", { value: prefix.replace(/\*$/, "**"), placeholder: "for example orders/" });
+  const controls = form("Name begins with", field, "List", (text) => go(address("documents", { prefix: text.replace(/\*$/, "") })));
+  let search = new PrefixSearch(prefix, from);
   /** @type {Awaited<ReturnType<typeof list>> | undefined} */
   let page;
-  async function load() {
-    // A new attempt repeats no answered request, so that it also ends under a low rate limit.
-    page ??= await list({ prefix, after, limit: PAGE_SIZE }, signal);
+  let shown = "";
+  /** @param {NonNullable<typeof page>} page @param {Node | string} prefixes */
+  function draw(page, prefixes) {
     // A link to this same list would lead nowhere, but a query for the part names its holder.
     const elsewhere = partsNotice("This list omits documents that only other hosts store:", page.elsewhere, (part) =>
       part === prefix ? address("query", { q: JSON.stringify({ prefix, part: true }) }) : address("documents", { prefix: part }),
     );
-    const waiting = element("p", { className: "muted", role: "status" }, "Searching for prefixes…");
-    replace(content, elsewhere, after ? "" : waiting, ...nameTable(page, prefix, after));
-    if (after) return;
-    await search.run(signal);
-    waiting.replaceWith(prefixCard(search, prefix, from, page.names));
+    const warning = page.isIncomplete || search.isIncomplete ? notice(INCOMPLETE, "warning") : "";
+    replace(content, warning, elsewhere, prefixes, ...nameTable(page, prefix, after));
+  }
+  async function load() {
+    // A new attempt repeats no answered request, so that it also ends under a low rate limit.
+    page ??= await list({ prefix, after, limit: PAGE_SIZE }, signal);
+    if (!after) {
+      if (!shown) draw(page, element("p", { className: "muted", role: "status" }, "Searching for prefixes…"));
+      await search.run(signal);
+    }
+    const result = JSON.stringify([page, search]);
+    if (result !== shown) draw(page, after ? "" : prefixCard(search, prefix, from, page.names));
+    shown = result;
+    if (!page.isIncomplete && !search.isIncomplete) return;
+    page = undefined;
+    search = new PrefixSearch(prefix, from);
+    return "incomplete";
   }
   return { title: "Documents", controls, load };
 }
@@ -125,15 +143,17 @@ export function documentView({ name = "" }, content, signal) {
     }
     if (status === 200) {
       const hint = body.yjs ? element("p", "", "This is a Yjs document. The console shows its stored updates, in base64.") : "";
-      replace(value, hint, tree.draw("value", body.value, body.kinds, !body.yjs));
-      shown.etag = headers.etag;
+      const warning = body.partial ? notice(INCOMPLETE, "warning") : "";
+      replace(value, warning, hint, tree.draw("value", body.value, body.kinds, !body.yjs));
+      // The document can become complete without a new value.
+      shown.etag = body.partial ? undefined : headers.etag;
       shown.state = headers["crdt-session"];
     } else if (shown.state !== headers["crdt-session"]) {
       // The tag covers only the value, and a kind may have changed.
       delete shown.etag;
     }
     const expires = headers["crdt-expires"] && new Date(1000 * Number(headers["crdt-expires"]));
-    deadline.textContent = expires ? `Expires ${expires.toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}` : "No expiry";
+    replace(deadline, expires ? `Expires ${expires.toLocaleString([], { dateStyle: "medium", timeStyle: "long" })}` : "No expiry");
     if (!content.contains(value)) {
       replace(content, element("p", "row", badge("live", "good live"), deadline), value, element("h2", "", "Conflicts"), conflicts);
     }
@@ -149,20 +169,26 @@ export function documentView({ name = "" }, content, signal) {
 export function queryView({ q, bookmark = "" }, content, signal) {
   const field = element("textarea", { value: q ?? FIRST_QUERY, rows: 6, required: true });
   const controls = form("Query as JSON", field, "Run", (q) => go(address("query", { q })));
+  const tree = new Tree();
+  let shown = "";
+  /** @param {string} q @param {Matches} matches */
+  function draw(q, { docs, bookmark: next, count, sum = {}, parts = [], incomplete }) {
+    const soFar = incomplete ? " so far" : "";
+    const totals = [`${counted(docs.length, "document")} on this page`];
+    if (count !== undefined) totals.push(`${count.toLocaleString("en")}${soFar || " in all"}`);
+    totals.push(...Object.entries(sum).map(([field, total]) => `sum of ${field}${soFar}: ${total}`));
+    const pages = pager(totals.join(" · "), bookmark && address("query", { q }), next && address("query", { q, bookmark: next }));
+    const rows = docs.map(({ name, value }) => [documentLink(name), tree.draw(`match:${encodeURIComponent(name)}`, value)]);
+    const omitted = partsNotice("This result leaves out:", parts, (prefix) => address("documents", { prefix }));
+    const warning = incomplete ? notice(INCOMPLETE, "warning") : "";
+    replace(content, warning, omitted, pages, rows.length > 0 ? table(["Name", "Value"], rows) : notice(`No matches to show${soFar}.`));
+  }
   async function load() {
     if (!q) return replace(content, notice('Ctrl+Enter runs the query. A selector looks like `{"status": "open", "total": {"$gt": 100}}`.'));
-    // The query stays a text, so that its numbers keep their digits.
-    const comma = /^\s*\{\s*\}/.test(q) ? "" : ",";
-    const body = bookmark ? q.replace(/\}\s*$/, () => `${comma}"bookmark":${JSON.stringify(bookmark)}}`) : q;
-    /** @type {{docs: {name: string, value: Json}[], bookmark: string | null, count?: number, sum?: Record<string, Json>, parts?: string[]}} */
-    const { docs, bookmark: next, count, sum = {}, parts = [] } = (await ask("query", signal, body)).json;
-    const totals = [`${counted(docs.length, "document")} on this page`];
-    if (count !== undefined) totals.push(`${count.toLocaleString("en")} in all`);
-    totals.push(...Object.entries(sum).map(([field, total]) => `sum of ${field}: ${total}`));
-    const pages = pager(totals.join(" · "), bookmark && address("query", { q }), next && address("query", { q, bookmark: next }));
-    const rows = docs.map(({ name, value }, index) => [documentLink(name), new Tree().draw(`match${index}`, value)]);
-    const omitted = partsNotice("This result leaves out:", parts, (prefix) => address("documents", { prefix }));
-    replace(content, omitted, pages, rows.length > 0 ? table(["Name", "Value"], rows) : notice("No matches to show."));
+    const { json, text } = await ask("query", signal, bookmark ? withBookmark(q, bookmark) : q);
+    if (text !== shown) draw(q, json);
+    shown = text;
+    if (json.incomplete) return "incomplete";
   }
   return { title: "Query", controls, load };
 }
@@ -196,18 +222,20 @@ export function clusterView(_parameters, content, signal) {
   async function load() {
     /** @type {Status} */
     const status = (await ask("status", signal)).json;
+    const soFar = status.documents_missing > 0 || ["joining", "catching_up"].includes(status.state) ? " so far" : "";
     const facts = {
       Host: status.name,
       State: status.ready ? element("span", "good", "ready") : element("span", "error", "not ready"),
       Data: status.state.replace("_", " "),
-      Documents: status.documents.toLocaleString("en"),
-      "Open conflicts": status.conflicts.open.toLocaleString("en"),
+      Documents: status.documents.toLocaleString("en") + soFar,
+      "Overwrite conflicts": status.conflicts.open.toLocaleString("en") + soFar,
       Version: status.version,
     };
     const rows = memberRows(status);
     const titles = ["Member", "State", "Lag", "Documents behind", "Address", "Last error"];
     const parts = [
       element("dl", "", ...Object.entries(facts).map(([term, fact]) => element("div", "card", element("dt", "", term), element("dd", "", fact)))),
+      element("p", "muted", "Other conflicts, such as an edit inside a removed value, are not counted. The view of a document lists all of them."),
       element("h2", "", "Other members"),
       rows.length > 0 ? table(titles, rows, "members") : notice("This host runs alone."),
       ...status.reasons.map(({ text, blocks }) => notice(text, blocks ? "error" : "warning")),

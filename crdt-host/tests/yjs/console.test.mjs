@@ -84,6 +84,24 @@ async function shrinkSearch(page, isRefused = () => false) {
   return requests;
 }
 
+/** Marks the answers of a host as a catch-up does, which ends too soon on loopback. `isMarked` gets the URL of each request. */
+function markIncomplete(page, isMarked) {
+  return page.route(/\/(documents\?.*|query|batch|status)$/, async (route) => {
+    const url = route.request().url();
+    if (!isMarked(url)) return route.continue();
+    const response = await route.fetch();
+    const json = await response.json();
+    if (url.endsWith("/query")) json.incomplete = true;
+    if (url.endsWith("/status")) json.state = "catching_up";
+    if (json.results?.[0].status === 200) json.results[0].body.partial = true;
+    const headers = { "content-type": "application/json", ...(Array.isArray(json) && { "crdt-incomplete": "true" }) };
+    return route.fulfill({ headers, json });
+  });
+}
+
+const hides = (page, part) => eventually(async () => assert.ok(!(await page.innerText("main")).includes(part), `${part} is still shown`));
+const selection = (page) => page.evaluate(() => getSelection().toString());
+
 /** Serves a host only below `/data/`. */
 async function startProxy(t, host) {
   const proxy = createServer((incoming, outgoing) => {
@@ -280,6 +298,14 @@ describe("the console", { concurrency: 3 }, () => {
     await becomes(() => texts(page, "td"), ["/hall", "overwritten", '"Garden stage"']);
     await shows(page, 'hall: "Main hall"');
     await fitsWindows(page, "document");
+    await oslo.cut();
+    await oslo.must("PUT", `${path}?at=/seats/boxes`, { body: "4" });
+    await lima.must("DELETE", `${path}?at=/seats`);
+    await oslo.heal();
+    await becomes(() => texts(page, "td .badge"), ["overwritten", "removed"]);
+    await press(page, "Cluster");
+    await becomes(() => texts(page, "dl > :nth-child(5) > *"), ["Overwrite conflicts", "1"]);
+    await shows(page, "an edit inside a removed value, are not counted");
 
     await putAll(lima, [["am/1", "south"]]);
     await open(page, "query", { q: '{"part": true}' });
@@ -297,6 +323,107 @@ describe("the console", { concurrency: 3 }, () => {
     }
     await press(page, "Open the console");
     await shows(page, '"south"');
+  });
+
+  test("marks each result of a catch-up, and refreshes it until it is complete", async (t) => {
+    const host = await startHost(t);
+    await putAll(host, [["a/1", { n: 5 }]]);
+    const page = await visit(t, host.address, "#query");
+    const warning = "may be incomplete";
+    let isMarked = () => true;
+    await markIncomplete(page, (url) => isMarked(url));
+    await open(page, "query", { q: '{"count": true, "sum": ["n"]}' });
+    await shows(page, warning, "1 so far", "sum of n so far: 5");
+    await hides(page, "in all");
+    await putAll(host, [["a/2", { n: 6 }]]);
+    isMarked = () => false;
+    await shows(page, "2 in all", "sum of n: 11");
+    await hides(page, warning);
+
+    isMarked = () => true;
+    await open(page, "documents", { prefix: "b/" });
+    await shows(page, warning, "that you may read so far");
+    await open(page, "documents", { after: "a/1" });
+    await shows(page, warning, "1 document on this page so far");
+    await open(page, "cluster", {});
+    await shows(page, "2 so far");
+    await open(page, "document", { name: "a/1" });
+    await shows(page, warning, "n: 5");
+    // From now on, only the search for prefixes is marked.
+    isMarked = (url) => url.endsWith("limit=1000");
+    await hides(page, warning);
+    await open(page, "documents", {});
+    await shows(page, warning, "a/*");
+    await putAll(host, [["b/1", 1]]);
+    isMarked = () => false;
+    await hides(page, warning);
+    await becomes(() => prefixes(page), ["a/*", "b/*"]);
+    await becomes(() => names(page), ["a/1", "a/2", "b/1"]);
+    await page.unrouteAll({ behavior: "wait" });
+  });
+
+  test("keeps a selection while a document changes, and is not live while its host hangs", async (t) => {
+    const host = await startHost(t);
+    await putAll(host, [["d", { code: "X42", n: 1 }]]);
+    const page = await visit(t, host.address, "#document?name=d");
+    await page.locator(".string").selectText();
+    await putAll(host, [["d", { added: 1, code: "X42", n: 2 }]]);
+    await shows(page, "n: 2");
+    assert.equal(await selection(page), '"X42"');
+    await page.locator(".string").evaluate(({ firstChild }) => getSelection().setBaseAndExtent(firstChild, 4, firstChild, 1));
+    await putAll(host, [["d", { code: "X42", n: 3 }]]);
+    await shows(page, "n: 3");
+    assert.equal(await selection(page), "X42");
+    await putAll(host, [["d", { code: "Y", n: 4 }]]);
+    await shows(page, "live", "n: 4");
+    assert.equal(await selection(page), "");
+
+    host.freeze();
+    // The message of a request that has timed out is another one.
+    await shows(page, "has not answered yet", "n: 4");
+    assert.equal(await page.locator(".live").isVisible(), false);
+    host.thaw();
+    await shows(page, "live");
+    await hides(page, "has not answered yet");
+  });
+
+  test("accepts a prefix as it shows it, and returns to the scroll position", async (t) => {
+    const host = await startHost(t);
+    await create(host, [...numbered("orders/", 50), "s*1", "s2"]);
+    const page = await visit(t, host.address);
+    await submit(page, "Name begins with", "s**");
+    await becomes(() => names(page), ["s*1"]);
+    assert.equal(await page.getByLabel("Name begins with").inputValue(), "s**");
+    await submit(page, "Name begins with", "orders/*");
+    await becomes(() => names(page), numbered("orders/", 50));
+    await hides(page, "Searching");
+    const scrolled = () => page.evaluate(() => scrollY);
+    await page.getByRole("link", { name: "orders/1049" }).focus();
+    const position = await scrolled();
+    assert.ok(position > 0);
+    await page.keyboard.press("Enter");
+    await shows(page, "No conflicts");
+    await page.goBack();
+    await becomes(scrolled, position);
+    await open(page, "documents", { prefix: "orders/1" });
+    await becomes(() => page.getByLabel("Name begins with").inputValue(), "orders/1");
+    await becomes(() => names(page), numbered("orders/", 50));
+    assert.equal(await scrolled(), 0);
+  });
+
+  test("turns the pages of a query that has a bookmark", async (t) => {
+    const host = await startHost(t);
+    await putAll(host, ["a", "b", "c"].map((name) => [name, { bookmark: "}", text: '"{' }]));
+    const page = await visit(t, host.address, "#query");
+    const query = (bookmark) => `{"selector": {"bookmark": "}", "text": "\\"{"}, "bookmark" : ${JSON.stringify(bookmark)}, "limit": 1}`;
+    const { bookmark } = JSON.parse(await host.must("POST", "/query", { body: query(null) }));
+    for (const [start, first, second] of [[null, "a", "b"], [bookmark, "b", "c"]]) {
+      await open(page, "query", { q: query(start) });
+      await becomes(() => page.getByLabel("Query as JSON").inputValue(), query(start));
+      await becomes(() => names(page), [first]);
+      await press(page, "Next page");
+      await becomes(() => names(page), [second]);
+    }
   });
 
   test("shows 5 MB in portions, keeps the reader's place, and names a Yjs document", async (t) => {

@@ -58,6 +58,8 @@ export async function startHost(t, { program = process.env.CRDT_HOST, ...options
     start: (path = probe) => server.start(path),
     stop: (signal) => server.stop(signal),
     fillDisk: () => execFileSync("prlimit", [`--pid=${server.child.pid}`, "--fsize=0"]),
+    freeze: () => server.child.kill("SIGSTOP"),
+    thaw: () => server.child.kill("SIGCONT"),
     reload: () => server.child.kill("SIGHUP"),
     async ask(method, path, { body, key, token = host.token, more } = {}) {
       const type = body instanceof Uint8Array ? "application/octet-stream" : "application/json";
