@@ -1,7 +1,8 @@
 //! The commands for the store: backup, restore and compact.
 
 use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use axum::http::{Method, header};
@@ -93,18 +94,8 @@ pub(crate) fn restore(settings: &Settings, from: &Path, prefixes: &[String]) -> 
 /// Compacts the store of a stopped host, and removes the SQLite copy that serves queries.
 pub(crate) fn compact(settings: &Settings) -> Result<(), String> {
     let store = existing_store(settings)?;
-    // The erasure writes a second copy of the documents, which are no larger than their file.
-    let needed_bytes = store.metadata().map_err(error_text)?.len().next_multiple_of(1_000_000);
-    let sizes = RedbStore::compact_file(&store).map_err(|error| match error.fault {
-        StoreFault::Disk { kind: ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge, .. } => {
-            format!(
-                "{error}; no data is lost, but the erasure is incomplete, so removed values can remain; the command \
-                 needs up to {} of free space, so free that and run it again",
-                megabytes(needed_bytes)
-            )
-        }
-        _ => explain(&error, "stop it first"),
-    })?;
+    let file_bytes = store.metadata().map_err(error_text)?.len();
+    let sizes = RedbStore::compact_file(&store).map_err(|error| explain_compaction(&error, file_bytes))?;
     crdt_host::remove_query_copy(&store)
         .map_err(|error| format!("cannot remove the query database: {error}"))?;
     print(&format!(
@@ -153,4 +144,16 @@ fn explain(error: &StoreError, if_running: &str) -> String {
     } else {
         error.to_string()
     }
+}
+
+fn explain_compaction(error: &StoreError, file_bytes: u64) -> String {
+    if !matches!(error.fault, StoreFault::Disk { kind: StorageFull | QuotaExceeded | FileTooLarge, .. }) {
+        return explain(error, "stop it first");
+    }
+    // The erasure writes a second copy of the documents, which are no larger than their file.
+    let needed = megabytes(file_bytes.next_multiple_of(1_000_000));
+    format!(
+        "{error}; no data is lost, but the erasure is incomplete, so removed values can remain; the command \
+         needs up to {needed} of free space, so free that and run it again"
+    )
 }
