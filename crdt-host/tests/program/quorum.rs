@@ -58,7 +58,8 @@ impl Majority {
 
     fn check_calls(&self) {
         for (number, host) in self.hosts.iter().enumerate() {
-            let login = format!("/documents/logins/{number}");
+            // Each name is owned by the other host of the majority.
+            let login = format!("/documents/logins/{}", [2, 0][number]);
             for (line, condition, body, expected) in [
                 ("POST /documents/account?copies=1".to_owned(), "If-Match: *\r\n", VIEW, 200),
                 (format!("GET {login}"), "", "", 404),

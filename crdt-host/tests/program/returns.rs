@@ -63,7 +63,8 @@ fn one_of_two_hosts_serves_during_a_transfer_and_marks_responses_incomplete() {
     }
     until("the feed lists an order", || tokyo.exchange("GET /changes", "", "").1.contains("orders/"));
     assert!(!tokyo.exchange("GET /changes?values=true", "", "").1.contains("deleted"));
-    assert_eq!(tokyo.request_with("PUT /documents/logins/1", "If-None-Match: *\r\n", "1").0, 200);
+    // Tokyo owns this name.
+    assert_eq!(tokyo.request_with("PUT /documents/logins/0", "If-None-Match: *\r\n", "1").0, 200);
     assert_eq!(tokyo.request("DELETE /documents/logins/ended", "").0, 200);
     let (code, orders, messages) = export(&tokyo);
     assert!(code != 0 && orders < ORDERS && messages.contains("lima"), "{code}, {orders}: {messages}");

@@ -44,6 +44,10 @@ fn the_token_of_a_stored_write_in_a_batch_names_only_stored_updates() {
 #[test]
 fn a_single_host_serves_the_token_of_a_lost_write() {
     let dir = Dir::new();
+    // The first start commits its readiness at some time, and with it all earlier writes.
+    let host = Host::start(&dir.0, &[]);
+    host.change("PUT /documents/d", "0");
+    assert!(host.stop());
     let host = Host::start(&dir.0, &LATE_COMMITS);
     host.change("PUT /documents/d", "1");
     let [changed, created] = ["d", "new"]

@@ -6,7 +6,7 @@ use crate::http::message::conditions::preference;
 use crate::http::message::problem::Problem;
 
 /// Whether the client expects to need a document again soon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 pub(crate) enum Reuse {
     Likely,
     /// `Prefer: use=once`.

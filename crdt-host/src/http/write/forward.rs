@@ -19,6 +19,7 @@ use crate::http::message::failure::{Failure, Reason};
 use crate::http::message::problem::Problem;
 use crate::http::request::call::{Call, Parameters};
 use crate::http::request::reply::Reply;
+use crate::http::request::reuse::Reuse;
 use crate::http::request::seen::SEEN;
 use crate::http::request::session::{AFTER, SessionToken};
 use crate::http::request::wait::Deadline;
@@ -49,6 +50,8 @@ pub(super) struct Creation {
     /// The idempotency key of the batch.
     pub(super) batch_key: Option<Key>,
     pub(super) body: String,
+    /// An item of a batch can inherit this preference without a header.
+    pub(super) reuse: Reuse,
     /// The limit for all waits of the receiver.
     pub(super) wait: Duration,
     /// The hosts that have passed the request on. None of them gets it again.
@@ -107,6 +110,7 @@ pub(crate) async fn forward(call: &Call, parts: Parts<'_>) -> Result<Option<Repl
         headers,
         batch_key: parts.batch_key.cloned(),
         body: String::from_utf8_lossy(parts.body).into_owned(),
+        reuse: if call.single_use.is_some() { Reuse::Unlikely } else { Reuse::Likely },
         wait: Duration::ZERO,
         senders: Vec::new(),
     };

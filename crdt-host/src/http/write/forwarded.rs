@@ -50,7 +50,8 @@ async fn perform(app: &Arc<App>, request: &[u8]) -> Result<Option<Reply>, Failur
         Delivery::Decided(reply) => return Ok(Some(reply)),
         Delivery::NoRoute => return Ok(None),
     }
-    let Creation { name, user, roles, method, parameters, headers: pairs, batch_key, body, .. } = creation;
+    let Creation { name, user, roles, method, parameters, headers: pairs, batch_key, body, reuse, .. } =
+        creation;
     let method = Method::try_from(method.as_str()).map_err(malformed)?;
     let mut headers = HeaderMap::new();
     for (header, value) in pairs {
@@ -60,6 +61,7 @@ async fn perform(app: &Arc<App>, request: &[u8]) -> Result<Option<Reply>, Failur
     let caller = Caller(Arc::new(User::forwarded(&user, roles)));
     let mut call = Call::new(app, caller, name, parameters, (&method, &headers))?;
     call.until = until;
+    call.expect_reuse(reuse);
     let memory = app.memory.reservation(&call.caller.0.name);
     let head = ChangeHeader::new(call, method, Some(&headers))?.in_batch(batch_key, false);
     let pending = head.with_body(body.as_bytes(), &memory).await?.begin().await?;
