@@ -1,4 +1,7 @@
-//! The encoding of an [`ExpiringMap`]: that of an `OrMap` of structs, with the value as field 1 and the lifetime as field 2.
+//! The encodings of the expiring maps.
+//!
+//! An [`ExpiringMap`] is an `OrMap` of structs, with the value as field 1 and the lifetime as field 2. An [`ExpiringLwwMap`] is
+//! an `LwwMap` of pairs, with the deadline and the value.
 
 use core::hash::Hash;
 
@@ -8,13 +11,13 @@ use serde::de::DeserializeOwned;
 use super::{
     DecodeError, EncodeError, Group, NewText, Reader, Route, Shape, Texts, Trace, Tree, Wire, Writer,
 };
-use crate::map::{Expiring, ExpiringMap, OrMap};
-use crate::view::{At, Expiry, Lifetime, LocalDot, Look, Reset};
+use crate::map::{Expiring, ExpiringLwwMap, ExpiringMap, LwwMap, OrMap, Timed};
+use crate::view::{At, Expiry, LifetimeRegister, LocalDot, Look, Reset};
 
 type Records<K, V> = OrMap<K, Expiring<V>>;
 
 /// An entry is 0 for a removal, or 1 and the deadline.
-impl Wire for Lifetime {
+impl Wire for LifetimeRegister {
     fn shape() -> Shape {
         Shape::named("Lifetime")
     }
@@ -115,5 +118,41 @@ where
         each: &mut dyn FnMut(Self::Slot),
     ) -> bool {
         self.records.put_text(at, text, each)
+    }
+}
+
+impl<K, V> Wire for ExpiringLwwMap<K, V>
+where
+    K: Hash + Eq + Clone + Serialize + DeserializeOwned + 'static,
+    V: Clone + Serialize + DeserializeOwned + 'static,
+{
+    fn shape() -> Shape {
+        Shape::named("ExpiringLwwMap")
+    }
+
+    fn encode_entry(entry: &Self::Entry, out: &mut Writer) -> Result<(), EncodeError> {
+        LwwMap::<K, Timed<V>>::encode_entry(entry, out)
+    }
+
+    fn encode_slot(
+        &self,
+        at: Look<'_>,
+        dot: LocalDot,
+        slot: u32,
+        out: &mut Writer,
+    ) -> Result<(), EncodeError> {
+        self.inner.encode_slot(at, dot, slot, out)
+    }
+
+    fn decode_entry(input: &mut Reader<'_>) -> Result<Self::Entry, DecodeError> {
+        LwwMap::<K, Timed<V>>::decode_entry(input)
+    }
+
+    fn trace(input: &mut Reader<'_>, trace: &mut Trace) -> Result<(), DecodeError> {
+        LwwMap::<K, Timed<V>>::trace(input, trace)
+    }
+
+    fn mark(&mut self, at: &mut At<'_>, dot: LocalDot, entry: &mut Reader<'_>, is_in: bool) {
+        self.inner.mark(at, dot, entry, is_in);
     }
 }

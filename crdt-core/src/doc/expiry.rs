@@ -1,6 +1,6 @@
 //! Garbage collection of expired and removed keys (I59).
 //!
-//! A *record* is all that is stored under one key of an [`ExpiringMap`](crate::ExpiringMap). It is garbage if all its dots
+//! A *record* is all that is stored under one key of an expiring map. It is garbage if all its dots
 //! are stable, and its lifetime has ended on the slowest clock. No replica can then extend or edit it.
 //!
 //! The searches visit the dots of the document, and ask the view for the lifetime of each. So they find all entries of
@@ -70,8 +70,8 @@ enum Record {
 
 /// # Expiry
 impl<T: Crdt> Doc<T> {
-    /// Returns a delta that frees the expired and removed keys of all [`ExpiringMap`](crate::ExpiringMap)s. A `Node` does this
-    /// by itself.
+    /// Returns a delta that frees the expired and removed keys of each [`ExpiringMap`](crate::ExpiringMap) and
+    /// [`ExpiringLwwMap`](crate::ExpiringLwwMap). A `Node` does this by itself.
     ///
     /// - The clocks of all copies must have passed `horizon`, and this copy must have all their writes up to then.
     /// - `stable` are the dots that all copies have merged, as for [`collect_tombstones`](Doc::collect_tombstones). This
@@ -174,8 +174,7 @@ impl<T: Crdt> Doc<T> {
             // The key may have been inserted again since the search.
             let lifetime = self.slot(name).and_then(|slot| self.ended_lifetime(slot, horizon));
             let (Record::Stable(mut dots), Some(lifetime)) = (record, lifetime) else { continue };
-            let lifetime_dots = || lifetime.inner.dots().map(|dot| self.ids.dot(dot));
-            if !lifetime_dots().all(|dot| stable.contains(dot)) {
+            if !self.siblings(self.record_name(name, lifetime)).iter().all(|dot| stable.contains(*dot)) {
                 continue;
             }
             if dots.len() > most {
@@ -209,7 +208,7 @@ impl<T: Crdt> Doc<T> {
     /// Returns the dot that identifies the record of an entry: the winner of its lifetime. An entry without a lifetime
     /// is a record of its own.
     fn record_name(&self, dot: Dot, lifetime: &Lifetime) -> Dot {
-        lifetime.inner.first_dot().map_or(dot, |first| self.ids.dot(first))
+        lifetime.winner().map_or(dot, |(winner, _)| self.ids.dot(winner))
     }
 
     /// Visits about `page` readable entries in the order of their dots, which no repack changes.

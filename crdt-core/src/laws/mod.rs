@@ -69,7 +69,7 @@ pub use subjects::{
     BoundedEdit, CounterEdit, FlagEdit, ListEdit, LwwMapEdit, MapEdit, RegisterEdit, SetEdit, TextEdit,
 };
 #[cfg(feature = "derive")]
-pub use subjects::{ExpiringMapEdit, JsonChange, JsonEdit};
+pub use subjects::{ExpiringLwwMapEdit, ExpiringMapEdit, JsonChange, JsonEdit};
 
 use alloc::string::ToString;
 use core::fmt;

@@ -8,21 +8,22 @@
 mod crdt;
 mod editor;
 
-use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt;
 use core::hash::Hash;
 
 use crdt_core_derive::Crdt;
+#[cfg(feature = "std")]
 use serde::{Serialize, Serializer};
 
 pub use self::editor::ExpiringMapEditor;
 use super::OrMap;
+use super::live_keys::{Deadlines, LiveKeys};
 use crate::clock::Stamp;
-use crate::sort;
-use crate::view::{Crdt, Lifetime};
+use crate::view::{Crdt, LifetimeRegister};
 
-/// A map whose keys expire: logins, rate limits, revocations and caches. Its values are replicated types.
+/// A map whose keys expire: logins, rate limits and revocations. Its values are replicated types. For plain values, such as
+/// the pages of a cache, use an [`ExpiringLwwMap`](crate::ExpiringLwwMap).
 ///
 /// Writes take a time to live (TTL), and reads take the time: see [`at`](Self::at). An expired key is hidden at once. A
 /// `Node` frees its memory later, when no member can extend it any more. The program needs no sweep. Without a node, call
@@ -62,11 +63,11 @@ use crate::view::{Crdt, Lifetime};
 /// hits.get(&7);
 /// ```
 ///
-/// **Do not reuse a key for something new.** A new value merges with concurrent edits of the old one, as in an [`OrMap`].
-/// So give each login a random id, and put the window of a rate limit into its key.
+/// **Do not reuse a key for something new.** An `insert` merges with a concurrent one, and with concurrent edits of the old
+/// value, as in an [`OrMap`]. So give each login a random id, and put the window of a rate limit into its key.
 ///
 /// An [`UndoLog`](crate::UndoLog) does not revert changes of this type.
-#[doc(alias("TTL", "expiry", "cache", "session"))]
+#[doc(alias("TTL", "expiry", "session"))]
 #[derive(Clone)]
 pub struct ExpiringMap<K, V> {
     pub(crate) records: OrMap<K, Expiring<V>>,
@@ -79,7 +80,7 @@ pub struct Expiring<V> {
     #[crdt(tag = 1, required)]
     value: V,
     #[crdt(tag = 2, required)]
-    lifetime: Lifetime,
+    lifetime: LifetimeRegister,
 }
 
 impl<K, V> Default for ExpiringMap<K, V> {
@@ -96,7 +97,7 @@ impl<K, V: Crdt> ExpiringMap<K, V> {
     #[must_use]
     #[doc(alias("get", "contains_key", "iter", "len"))]
     pub fn at(&self, now: impl Into<Stamp>) -> LiveKeys<'_, K, V> {
-        LiveKeys { map: self, now: now.into() }
+        LiveKeys::new(self, now.into())
     }
 
     /// Serialises the keys that are live by the system clock. It lets a struct with this field derive `Serialize`.
@@ -121,8 +122,7 @@ impl<K, V: Crdt> ExpiringMap<K, V> {
         K: Serialize + Ord,
         V: Serialize,
     {
-        use crate::clock::{Clock, SystemClock};
-        self.at(Stamp::from_millis(SystemClock.now_millis())).serialize(to)
+        LiveKeys::by_system_clock(self).serialize(to)
     }
 
     /// Returns the deadline of the record in `slot`, unless its key is hidden at all times.
@@ -133,9 +133,22 @@ impl<K, V: Crdt> ExpiringMap<K, V> {
             !record.value.is_empty() || self.records.unknown.makes_visible(slot, V::HAS_REQUIRED, None);
         record.lifetime.deadline().filter(|_| has_value)
     }
+}
 
-    /// Returns the keys that are live at some time, with their values and deadlines.
-    fn with_deadlines(&self) -> impl Iterator<Item = (&K, &V, Stamp)> {
+impl<K, V: Crdt> Deadlines<K, V> for ExpiringMap<K, V> {
+    #[inline]
+    fn find<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<(&V, Stamp)>
+    where
+        K: Hash + Eq + Borrow<Q>,
+    {
+        let (slot, record) = self.records.values.find(key)?;
+        Some((&record.value, self.deadline(slot, record)?))
+    }
+
+    fn with_deadlines<'a>(&'a self) -> impl Iterator<Item = (&'a K, &'a V, Stamp)>
+    where
+        K: 'a,
+    {
         let records = self.records.values.heads();
         records.filter_map(|(slot, key, record)| Some((key, &record.value, self.deadline(slot, record)?)))
     }
@@ -151,122 +164,8 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for ExpiringMap<K, V> {
 /// Two maps are equal if they show the same keys and values at all times.
 impl<K: Hash + Eq, V: Crdt + PartialEq> PartialEq for ExpiringMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        let is_in_other = |(key, value, deadline): (&K, &V, Stamp)| {
-            other.records.values.find(key).is_some_and(|(slot, record)| {
-                other.deadline(slot, record) == Some(deadline) && record.value == *value
-            })
-        };
-        self.with_deadlines().count() == other.with_deadlines().count()
-            && self.with_deadlines().all(is_in_other)
+        self.shows_same(other)
     }
 }
 
 impl<K: Hash + Eq, V: Crdt + Eq> Eq for ExpiringMap<K, V> {}
-
-/// The keys of an [`ExpiringMap`] that are live at one time, from [`ExpiringMap::at`].
-pub struct LiveKeys<'a, K, V> {
-    map: &'a ExpiringMap<K, V>,
-    now: Stamp,
-}
-
-impl<K, V> Clone for LiveKeys<'_, K, V> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<K, V> Copy for LiveKeys<'_, K, V> {}
-
-impl<'a, K: Hash + Eq, V: Crdt> LiveKeys<'a, K, V> {
-    /// Returns the value of a live key.
-    #[must_use]
-    pub fn get<Q: Hash + Eq + ?Sized>(self, key: &Q) -> Option<&'a V>
-    where
-        K: Borrow<Q>,
-    {
-        self.find(key).map(|(value, _)| value)
-    }
-
-    /// Returns whether the key is live.
-    #[must_use]
-    pub fn contains_key<Q: Hash + Eq + ?Sized>(self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.find(key).is_some()
-    }
-
-    /// Returns the deadline of a live key: the first moment at which it is hidden.
-    #[must_use]
-    #[doc(alias("ttl", "deadline"))]
-    pub fn expires_at<Q: Hash + Eq + ?Sized>(self, key: &Q) -> Option<Stamp>
-    where
-        K: Borrow<Q>,
-    {
-        self.find(key).map(|(_, deadline)| deadline)
-    }
-
-    #[inline]
-    fn find<Q: Hash + Eq + ?Sized>(self, key: &Q) -> Option<(&'a V, Stamp)>
-    where
-        K: Borrow<Q>,
-    {
-        let (slot, record) = self.map.records.values.find(key)?;
-        let deadline = self.map.deadline(slot, record)?;
-        (self.now < deadline).then_some((&record.value, deadline))
-    }
-}
-
-impl<'a, K, V: Crdt> LiveKeys<'a, K, V> {
-    /// Returns the live keys and their values, in an order that depends on the history of this replica.
-    pub fn iter(self) -> impl Iterator<Item = (&'a K, &'a V)> {
-        let live = self.map.with_deadlines().filter(move |(.., deadline)| self.now < *deadline);
-        live.map(|(key, value, _)| (key, value))
-    }
-
-    /// Returns the live keys.
-    pub fn keys(self) -> impl Iterator<Item = &'a K> {
-        self.iter().map(|(key, _)| key)
-    }
-
-    /// Returns the values of the live keys.
-    pub fn values(self) -> impl Iterator<Item = &'a V> {
-        self.iter().map(|(_, value)| value)
-    }
-
-    /// Returns the live keys and their values, in the order of the keys.
-    #[must_use]
-    pub fn sorted(self) -> Vec<(&'a K, &'a V)>
-    where
-        K: Ord,
-    {
-        let mut pairs: Vec<_> = self.iter().collect();
-        sort::by_key(&mut pairs, |(key, _)| *key);
-        pairs
-    }
-
-    /// Returns the number of live keys. It looks at every key, because the number depends on the time.
-    #[must_use]
-    pub fn len(self) -> usize {
-        self.iter().count()
-    }
-
-    /// Returns whether no key is live.
-    #[must_use]
-    pub fn is_empty(self) -> bool {
-        self.iter().next().is_none()
-    }
-}
-
-impl<K: fmt::Debug, V: Crdt + fmt::Debug> fmt::Debug for LiveKeys<'_, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
-    }
-}
-
-/// Serialises as a map, sorted by key.
-impl<K: Serialize + Ord, V: Crdt + Serialize> Serialize for LiveKeys<'_, K, V> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(self.sorted())
-    }
-}

@@ -2,13 +2,23 @@
 
 #[cfg(feature = "derive")]
 mod expiring;
+#[cfg(feature = "derive")]
+mod expiring_lww;
+#[cfg(feature = "derive")]
+mod live_keys;
 mod lww;
 mod or;
 
 #[cfg(all(feature = "derive", feature = "codec"))]
 pub(crate) use expiring::Expiring;
 #[cfg(feature = "derive")]
-pub use expiring::{ExpiringEntry, ExpiringMap, ExpiringMapEditor, LiveKeys};
+pub use expiring::{ExpiringEntry, ExpiringMap, ExpiringMapEditor};
+#[cfg(all(feature = "derive", feature = "codec"))]
+pub(crate) use expiring_lww::Timed;
+#[cfg(feature = "derive")]
+pub use expiring_lww::{ExpiringLwwMap, ExpiringLwwMapEditor};
+#[cfg(feature = "derive")]
+pub use live_keys::LiveKeys;
 pub use lww::{LwwMap, LwwMapEditor};
 pub use or::{OrMap, OrMapEditor};
 

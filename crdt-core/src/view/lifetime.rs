@@ -1,6 +1,7 @@
-//! The lifetime of one key of an [`ExpiringMap`](crate::ExpiringMap): its deadline, or the mark of its removal.
+//! The lifetime of one expiring key: its deadline, or the mark of its removal.
 //!
-//! The lifetime is a register beside the value. So an extension writes no value, and cannot undo a concurrent edit.
+//! In an [`ExpiringMap`](crate::ExpiringMap), the lifetime is a register beside the value. So an extension writes no value, and
+//! cannot undo a concurrent edit. In an [`ExpiringLwwMap`](crate::ExpiringLwwMap), it is the winning write.
 
 use core::fmt;
 
@@ -26,6 +27,33 @@ impl Expiry {
     }
 }
 
+/// Tells garbage collection when an expiring key ends.
+pub trait KeyLifetime {
+    /// Returns the entry that decides the end, with its dot. An edit has none if its key has not arrived, or has been
+    /// collected.
+    fn winner(&self) -> Option<(LocalDot, Expiry)>;
+}
+
+/// The lifetime of a key in any expiring map. See [`Crdt::lifetimes`](super::Crdt::lifetimes).
+pub type Lifetime = dyn KeyLifetime;
+
+impl Lifetime {
+    /// Returns whether a removal hides the key.
+    pub(crate) fn is_removed(&self) -> bool {
+        matches!(self.winner(), Some((_, Expiry::Removed)))
+    }
+
+    /// Returns the deadline, unless the key is hidden at all times.
+    pub(crate) fn deadline(&self) -> Option<Stamp> {
+        self.winner()?.1.deadline()
+    }
+
+    /// Returns the time from which the key is hidden.
+    pub(crate) fn end(&self) -> Stamp {
+        self.deadline().unwrap_or_default()
+    }
+}
+
 /// Sorts removals first, and then later deadlines.
 #[derive(Clone, Copy, Debug)]
 pub struct LastExpiry;
@@ -38,27 +66,17 @@ impl Order<Expiry> for LastExpiry {
     }
 }
 
-/// The register that holds the [`Expiry`] of one key. See [`Crdt::lifetimes`](super::Crdt::lifetimes).
+/// The register that holds the [`Expiry`] of one key.
 #[derive(Clone, Default)]
-pub struct Lifetime {
+pub struct LifetimeRegister {
     pub(crate) inner: Place<Expiry, LastExpiry>,
 }
 
-impl Lifetime {
+impl LifetimeRegister {
     /// Returns the deadline. A removed key has none. Nor has an edit whose key has not arrived, or has been collected.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Stamp> {
         self.inner.first()?.deadline()
-    }
-
-    /// Returns whether a removal hides the key.
-    pub(crate) fn is_removed(&self) -> bool {
-        self.inner.first() == Some(&Expiry::Removed)
-    }
-
-    /// Returns the time from which the key is hidden. Without a deadline, it is hidden at all times.
-    pub(crate) fn end(&self) -> Stamp {
-        self.deadline().unwrap_or_default()
     }
 
     fn is_empty(&self) -> bool {
@@ -66,21 +84,27 @@ impl Lifetime {
     }
 }
 
-impl fmt::Debug for Lifetime {
+impl KeyLifetime for LifetimeRegister {
+    fn winner(&self) -> Option<(LocalDot, Expiry)> {
+        self.inner.first_dot().zip(self.inner.first().copied())
+    }
+}
+
+impl fmt::Debug for LifetimeRegister {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.first().fmt(f)
     }
 }
 
-view_through!([] Lifetime, LifetimeEditor<>, Place<Expiry, LastExpiry>; {});
+view_through!([] LifetimeRegister, LifetimeEditor<>, Place<Expiry, LastExpiry>; {});
 
-/// Changes a [`Lifetime`] within one update.
+/// Changes a [`LifetimeRegister`] within one update.
 pub struct LifetimeEditor<'a> {
     pub(crate) inner: PlaceEditor<'a, Expiry, LastExpiry>,
 }
 
 impl LifetimeEditor<'_> {
-    /// Works like [`Lifetime::deadline`], with the changes of this update.
+    /// Works like [`LifetimeRegister::deadline`], with the changes of this update.
     pub(crate) fn deadline(&self) -> Option<Stamp> {
         self.inner.first()?.deadline()
     }

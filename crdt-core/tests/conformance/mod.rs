@@ -5,8 +5,9 @@ mod settle;
 mod subject;
 
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max, Min,
-    MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet, Text,
+    BoundedCounter, DwFlag, EwFlag, ExpiringLwwMap, ExpiringMap, GCounter, GSet, Json, List, LwwMap,
+    LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
+    Text,
 };
 
 use subject::{Profile, Sum};
@@ -48,6 +49,7 @@ files! {
     json: Json, 18;
     expiring_map_lww_register: ExpiringMap<String, LwwRegister<String>>, 13;
     expiring_map_g_counter: ExpiringMap<String, GCounter>, 5;
+    expiring_lww_map: ExpiringLwwMap<String, String>, 9;
     structs("struct"): Profile, 2;
     #[cfg(feature = "exhaustive")]
     or_map_g_counter: Keyed<GCounter>, 3;

@@ -9,9 +9,9 @@ use crdt_core::editor::OrMapEditor;
 use crdt_core::json;
 use crdt_core::view::Reset;
 use crdt_core::{
-    BoundedCounter, Crdt, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister, Max,
-    Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve, ResolvedRegister, RwSet,
-    Text,
+    BoundedCounter, Crdt, DwFlag, EwFlag, ExpiringLwwMap, ExpiringMap, GCounter, GSet, Json, List, LwwMap,
+    LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ReplicaId, Resolve,
+    ResolvedRegister, RwSet, Text,
 };
 use serde_json::{Value, json};
 
@@ -388,6 +388,25 @@ impl<V: Subject + Reset> Subject for ExpiringMap<String, V> {
         let live = self.at(Stamp::default());
         let record = |(key, value): (&String, &V)| {
             (key.clone(), json!({"until": live.expires_at(key).map(Stamp::millis), "value": value.read()}))
+        };
+        Value::Object(live.iter().map(record).collect())
+    }
+}
+
+impl Subject for ExpiringLwwMap<String, String> {
+    fn apply(editor: &Self::Editor<'_>, call: &[Value], _: &Ids) -> Done {
+        calls!(call:
+            "insert"(key: text, value: text, ttl: number) =>
+                editor.insert(key.to_owned(), value.to_owned(), Duration::from_millis(ttl)),
+            "remove"(key: text) => editor.remove(key),
+            "clear"() => editor.clear(),
+        )
+    }
+
+    fn read(&self) -> Value {
+        let live = self.at(Stamp::default());
+        let record = |(key, value): (&String, &String)| {
+            (key.clone(), json!({"until": live.expires_at(key).map(Stamp::millis), "value": value}))
         };
         Value::Object(live.iter().map(record).collect())
     }

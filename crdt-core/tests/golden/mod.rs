@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use crdt_core::codec::{Limits, Wire, cross_schema};
 use crdt_core::{
-    BoundedCounter, Crdt, Doc, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, Json, List, LwwMap, LwwRegister,
-    Max, Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId, RwSet, Text,
+    BoundedCounter, Crdt, Doc, DwFlag, EwFlag, ExpiringLwwMap, ExpiringMap, GCounter, GSet, Json, List,
+    LwwMap, LwwRegister, Max, Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, Replica, ReplicaId,
+    RwSet, Text,
 };
 
 const GOLDEN: &str = include_str!("../golden.txt");
@@ -243,6 +244,12 @@ fn expiring_maps() {
     );
     check_all("ExpiringMap", &map);
     check_bytes("ExpiringMap-file", &map, &map.encode().expect("plain values have bytes"));
+
+    let map = written::<ExpiringLwwMap<String, u8>>(
+        |m, n| m.insert("ann".to_owned(), n, Duration::from_secs(n.into())),
+        |m, _| _ = m.remove("bob"),
+    );
+    check_bytes("ExpiringLwwMap-file", &map, &map.encode().expect("plain values have bytes"));
 }
 
 #[test]
@@ -374,6 +381,6 @@ fn every_line_is_checked() {
                  OrSet OrSet-compact GSet RwSet LwwMap LwwMap-compact OrMap OrMap-compact OrMap-grouped Shop \
                  Shop-compact Shops Shops-compact Shops-grouped Text Text-compact Text-grouped \
                  Text-ordered Text-tree List List-compact List-grouped List-tree Json-compact Json-grouped Json-tree Rules-compact Rules-grouped Rules-tree Requests \
-                 ExpiringMap ExpiringMap-compact ExpiringMap-grouped ExpiringMap-file";
+                 ExpiringMap ExpiringMap-compact ExpiringMap-grouped ExpiringMap-file ExpiringLwwMap-file";
     assert_eq!(names, types.split_whitespace().collect::<Vec<_>>());
 }

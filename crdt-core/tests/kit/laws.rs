@@ -4,8 +4,8 @@ use super::subjects::{Entangled, Profile};
 use crdt_core::crdt_laws;
 use crdt_core::laws::Histories;
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
+    BoundedCounter, DwFlag, EwFlag, ExpiringLwwMap, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max,
+    Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
 };
 
 crdt_laws! {
@@ -29,6 +29,7 @@ crdt_laws! {
     or_map_of_counters: OrMap<u8, PnCounter>,
     expiring_map_of_registers: ExpiringMap<bool, LwwRegister<u8>>,
     expiring_map_of_counters: ExpiringMap<bool, GCounter>,
+    expiring_lww_map: ExpiringLwwMap<u8, u8>,
     or_map_of_expiring_maps: OrMap<bool, ExpiringMap<bool, GCounter>>,
 }
 
@@ -46,6 +47,7 @@ crdt_laws! {
     or_map_of_lww_maps: OrMap<u8, LwwMap<u8, u8>>,
     or_map_of_maps: OrMap<bool, OrMap<bool, GCounter>>,
     or_map_of_derived: OrMap<u8, Profile>,
+    or_map_of_expiring_lww_maps: OrMap<bool, ExpiringLwwMap<bool, u8>>,
     expiring_map_of_sets: ExpiringMap<bool, OrSet<u8>>,
     expiring_map_of_expiring_maps: ExpiringMap<bool, ExpiringMap<bool, PnCounter>>,
 }

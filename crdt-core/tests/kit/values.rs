@@ -4,8 +4,8 @@
 use super::subjects::{Entangled, Profile};
 use crdt_core::laws::Broken;
 use crdt_core::{
-    BoundedCounter, DwFlag, EwFlag, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max, Min, MvRegister,
-    OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
+    BoundedCounter, DwFlag, EwFlag, ExpiringLwwMap, ExpiringMap, GCounter, GSet, LwwMap, LwwRegister, Max,
+    Min, MvRegister, OrMap, OrSet, PnCounter, RankedRegister, ResolvedRegister, RwSet,
 };
 
 macro_rules! values {
@@ -67,6 +67,7 @@ values! {
     an_expiring_counter_is_the_sum_of_what_no_insertion_or_removal_saw: ExpiringMap<bool, GCounter>,
     #[cfg(feature = "exhaustive")]
     an_expiring_set_has_what_no_insertion_or_removal_saw: ExpiringMap<bool, OrSet<u8>>,
+    the_latest_write_of_an_expiring_key_wins_with_its_own_deadline: ExpiringLwwMap<u8, u8>,
     a_removed_expiring_map_loses_the_keys_that_the_removal_saw: OrMap<bool, ExpiringMap<bool, GCounter>>,
     a_struct_shows_what_its_fields_show: Profile,
     #[cfg(feature = "exhaustive")]

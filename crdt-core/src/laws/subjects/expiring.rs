@@ -1,17 +1,26 @@
-//! The edit generator and the `Subject` implementation for the expiring map.
+//! The edit generators and the `Subject` implementations for the expiring maps.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::time::Duration;
 
 use proptest::prelude::*;
 
+use super::common_cases_with;
 use crate::clock::Stamp;
-use crate::laws::subject::{SampleKey, Subject};
-use crate::map::ExpiringMap;
+use crate::laws::Case;
+use crate::laws::subject::{Sample, SampleKey, Subject};
+use crate::map::{ExpiringLwwMap, ExpiringMap};
 use crate::view::{Crdt, Reset};
+
+/// The clocks of a history stand at 0 to 2 ms. So a key with a short TTL has expired for only some replicas. With a long
+/// TTL, an extension can gain less than a thirtieth.
+fn ttls() -> impl Strategy<Value = u64> {
+    prop_oneof![0..4u64, 60..63u64]
+}
 
 /// An edit of an [`ExpiringMap`]. The numbers are TTLs in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,9 +42,6 @@ pub enum ExpiringMapEdit<K, E> {
 impl<K: SampleKey, E: Clone + Debug + 'static> ExpiringMapEdit<K, E> {
     /// Generates edits of a map from the edits of its values.
     pub(in crate::laws) fn around(edits: BoxedStrategy<E>) -> BoxedStrategy<Self> {
-        // The clocks of a history stand at 0 to 2 ms. So a key with a short TTL has expired for only some replicas.
-        // With a long TTL, an extension can gain less than a thirtieth.
-        let ttls = || prop_oneof![0..4u64, 60..63u64];
         let insert = (K::samples(), ttls(), edits.clone());
         let entry = (K::samples(), ttls(), edits.clone());
         prop_oneof![
@@ -110,5 +116,77 @@ impl<K: SampleKey, S: Subject<Crdt: Reset>> Subject for ExpiringMap<K, S> {
             facts.extend(S::facts(value).into_iter().map(|fact| format!("{key:?}: {fact}")));
         }
         facts
+    }
+}
+
+/// An edit of an [`ExpiringLwwMap`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum ExpiringLwwMapEdit<K, V> {
+    /// `insert(key, value, ttl)`, with the TTL in milliseconds.
+    Insert(K, V, u64),
+    /// `remove(&key)`
+    Remove(K),
+    /// `clear()`
+    Clear,
+}
+
+impl<K: SampleKey, V: Sample> ExpiringLwwMapEdit<K, V> {
+    /// Generates the edits of single keys.
+    pub(in crate::laws) fn of_one_key() -> BoxedStrategy<Self> {
+        let insert = (K::samples(), V::samples(), ttls());
+        prop_oneof![
+            2 => insert.prop_map(|(key, value, ttl)| Self::Insert(key, value, ttl)),
+            1 => K::samples().prop_map(Self::Remove),
+        ]
+        .boxed()
+    }
+}
+
+impl<K: SampleKey, V: Sample> Subject for ExpiringLwwMap<K, V> {
+    type Crdt = Self;
+    type Edit = ExpiringLwwMapEdit<K, V>;
+    /// The keys that are live at any time, each with its deadline in milliseconds and its value.
+    type Shown = BTreeMap<K, (u64, V)>;
+
+    fn edits() -> BoxedStrategy<Self::Edit> {
+        prop_oneof![12 => ExpiringLwwMapEdit::of_one_key(), 1 => Just(ExpiringLwwMapEdit::Clear)].boxed()
+    }
+
+    fn apply(editor: &<Self as Crdt>::Editor<'_>, edit: &Self::Edit) {
+        match edit {
+            ExpiringLwwMapEdit::Insert(key, value, ttl) => {
+                editor.insert(key.clone(), value.clone(), Duration::from_millis(*ttl));
+                let expected = (*ttl > 0).then_some(value);
+                assert_eq!(editor.get(key).as_ref(), expected, "a write is visible to its writer");
+            }
+            ExpiringLwwMapEdit::Remove(key) => {
+                let was_live = editor.contains_key(key);
+                assert_eq!(editor.remove(key), was_live, "a removal returns whether the key was live");
+                assert!(!editor.contains_key(key), "a removal is visible to its writer");
+            }
+            ExpiringLwwMapEdit::Clear => {
+                editor.clear();
+                assert!(editor.keys().is_empty(), "a clearing is visible to its writer");
+            }
+        }
+    }
+
+    fn show(value: &Self) -> Self::Shown {
+        let live = value.at(Stamp::default());
+        let mut shown = BTreeMap::new();
+        for (key, inner) in live.iter() {
+            let deadline = live.expires_at(key).expect("every listed key is found");
+            assert!(!value.at(deadline).contains_key(key), "a key is hidden from its deadline on");
+            shown.insert(key.clone(), (deadline.millis(), inner.clone()));
+        }
+        shown
+    }
+
+    fn facts(value: &Self) -> BTreeSet<String> {
+        value.at(Stamp::default()).keys().map(|key| format!("{key:?}")).collect()
+    }
+
+    fn hard_cases() -> Vec<Case> {
+        common_cases_with([Case::Tie])
     }
 }

@@ -13,7 +13,7 @@ mod sets;
 
 pub use counters::{BoundedEdit, CounterEdit};
 #[cfg(feature = "derive")]
-pub use expiring::ExpiringMapEdit;
+pub use expiring::{ExpiringLwwMapEdit, ExpiringMapEdit};
 pub use flags::FlagEdit;
 #[cfg(feature = "derive")]
 pub use json::{JsonChange, JsonEdit};

@@ -27,6 +27,9 @@ pub struct ExpiringMapEditor<'a, K, V: Reset> {
 impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// Replaces the key by a new one that lives for `ttl`, and returns the editor of its empty value. The key is live as
     /// soon as the value has content.
+    ///
+    /// It replaces only the writes that have arrived here. It merges with a concurrent `insert`, and the later deadline
+    /// counts. In an [`ExpiringLwwMap`](crate::ExpiringLwwMap), the later write wins as a whole.
     #[must_use = "the key is live only after a write to its value, such as `.set(value)`"]
     #[expect(clippy::needless_pass_by_value, reason = "maps take a new key by value")]
     #[doc(alias("set", "put"))]

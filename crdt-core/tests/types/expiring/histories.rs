@@ -1,4 +1,4 @@
-//! Histories of an expiring map on three replicas with skewed clocks. The fuzz target `operations` runs them too.
+//! Histories of both expiring maps on three replicas with skewed clocks. The fuzz target `operations` runs them too.
 //!
 //! The oracle numbers the updates, and knows only which of them each writer had seen. It never collects anything. So a
 //! collection is right only if no replica can tell that it happened.
@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use crdt_core::clock::{Clock, Stamp};
 use crdt_core::codec::Limits;
-use crdt_core::{Crdt, Delta, Doc, ExpiringMap, GCounter, Garbage, MvRegister, Replica, ReplicaId};
+use crdt_core::{
+    Crdt, Delta, Doc, Dot, ExpiringLwwMap, ExpiringMap, GCounter, Garbage, MvRegister, Replica, ReplicaId,
+};
 
 const SITES: usize = 3;
 const KEYS: u8 = 2;
@@ -26,7 +28,12 @@ struct Login {
     hits: GCounter,
 }
 
-type Logins = ExpiringMap<u8, Login>;
+#[derive(Crdt)]
+struct Maps {
+    logins: ExpiringMap<u8, Login>,
+    /// Each `insert` and `entry` of a login also writes the number of its update here, and each removal removes it.
+    pages: ExpiringLwwMap<u8, usize>,
+}
 
 /// The deadline, the roles and the hits of a live key.
 type Shown = (u64, BTreeSet<usize>, u128);
@@ -83,8 +90,13 @@ impl Call {
         Self { method, key: operand % KEYS, ttl, sets_role: operand & 4 != 0, adds_hit: operand & 8 != 0 }
     }
 
-    fn apply(self, logins: &<Logins as Crdt>::Editor<'_>, number: usize) {
+    fn apply(self, MapsEditor { logins, pages, .. }: &MapsEditor<'_>, number: usize) {
         let ttl = Duration::from_millis(self.ttl);
+        match self.method {
+            Method::Insert | Method::Entry => pages.insert(self.key, number, ttl),
+            Method::Remove => _ = pages.remove(&self.key),
+            Method::Touch | Method::Get => {}
+        }
         let login = match self.method {
             Method::Insert => Some(logins.insert(self.key, ttl)),
             Method::Entry => Some(logins.entry(self.key, ttl)),
@@ -114,6 +126,14 @@ struct Effect {
     replaces: bool,
     sets_role: bool,
     adds_hit: bool,
+    page: Option<PageWrite>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PageWrite {
+    /// The later write wins. The laws check the timestamps themselves.
+    order: (Stamp, Dot),
+    end: End,
 }
 
 /// A removal sorts after all deadlines.
@@ -148,6 +168,25 @@ impl Oracle {
         });
     }
 
+    /// Adds the write of a page to the last update.
+    fn record_page(&mut self, call: Call, now: u64, order: (Stamp, Dot)) {
+        let end = if call.method == Method::Remove { End::Removed } else { End::At(now + call.ttl) };
+        self.0.last_mut().expect("the update is recorded").page = Some(PageWrite { order, end });
+    }
+
+    /// Returns the deadline and the value of a live page.
+    fn page(&self, known: u128, key: u8, now: u64) -> Option<(u64, usize)> {
+        let is_write =
+            |(number, it): &(usize, &Effect)| known >> number & 1 == 1 && it.key == key && it.page.is_some();
+        let writes = || self.0.iter().enumerate().filter(is_write);
+        let seen = writes().fold(0, |seen, (_, it)| seen | it.saw);
+        let surviving = writes().filter(|(number, _)| seen >> number & 1 == 0);
+        let (number, last) =
+            surviving.filter_map(|(number, it)| Some((number, it.page?))).max_by_key(|(_, it)| it.order)?;
+        let End::At(deadline) = last.end else { return None };
+        (now < deadline).then_some((deadline, number))
+    }
+
     fn shown(&self, known: u128, key: u8, now: u64) -> Option<Shown> {
         self.unexpired(known, key, now).filter(|(_, roles, hits)| *hits > 0 || !roles.is_empty())
     }
@@ -180,7 +219,7 @@ impl Clock for SharedClock {
 }
 
 struct Site {
-    doc: Doc<Logins>,
+    doc: Doc<Maps>,
     me: Replica,
     clock: Arc<AtomicU64>,
     /// The received updates, as bits.
@@ -224,11 +263,16 @@ impl World {
     fn write(&mut self, at: usize, call: Call) {
         let site = &mut self.sites[at];
         self.oracle.record(call, site.known, site.now());
-        let delta = site.doc.update(&mut site.me, |logins| call.apply(&logins, self.deltas.len()));
+        let delta = site.doc.update(&mut site.me, |maps| call.apply(&maps, self.deltas.len()));
+        for (dot, entry) in delta.entries() {
+            if let MapsEntry::Pages((_, write)) = entry {
+                self.oracle.record_page(call, site.now(), (write.stamp, *dot));
+            }
+        }
         self.publish(at, &delta);
     }
 
-    fn publish(&mut self, at: usize, delta: &Delta<Logins>) {
+    fn publish(&mut self, at: usize, delta: &Delta<Maps>) {
         self.sites[at].known |= 1 << self.deltas.len();
         self.deltas.push(delta.encode().expect("it has bytes"));
     }
@@ -278,12 +322,15 @@ impl World {
 
     fn check(&self, at: usize) {
         let site = &self.sites[at];
-        let live = site.doc.at(Stamp::from_millis(site.now()));
+        let live = site.doc.logins.at(Stamp::from_millis(site.now()));
+        let pages = site.doc.pages.at(Stamp::from_millis(site.now()));
         for key in 0..KEYS {
             let shown = live.get(&key).zip(live.expires_at(&key)).map(|(login, deadline)| {
                 (deadline.millis(), login.role.siblings().copied().collect(), login.hits.value())
             });
             assert_eq!(shown, self.oracle.shown(site.known, key, site.now()), "key {key} at {at}");
+            let page = pages.expires_at(&key).map(Stamp::millis).zip(pages.get(&key).copied());
+            assert_eq!(page, self.oracle.page(site.known, key, site.now()), "page {key} at {at}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod collection;
 mod histories;
+mod plain;
 mod values;
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The specification of the expiring map.
+//! The specifications of the expiring maps.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -6,11 +6,12 @@ use proptest::prelude::*;
 
 use super::super::Specified;
 use super::super::past::{Act, Past};
+use super::{max_stamp, sibling_values};
 use crate::clock::Stamp;
 use crate::counter::{GCounter, PnCounter};
 use crate::laws::subject::{Sample, SampleKey, Subject};
-use crate::laws::subjects::ExpiringMapEdit;
-use crate::map::ExpiringMap;
+use crate::laws::subjects::{ExpiringLwwMapEdit, ExpiringMapEdit};
+use crate::map::{ExpiringLwwMap, ExpiringMap};
 use crate::register::LwwRegister;
 use crate::set::OrSet;
 
@@ -160,3 +161,58 @@ macro_rules! specified {
 }
 
 specified!([] GCounter, [] PnCounter, [V: Sample] LwwRegister<V>, [V: SampleKey] OrSet<V>);
+
+/// Returns the writes to one key, each with its deadline by its writer's clock. A removal is a write without a value.
+fn timed_writes<K: SampleKey, V: Sample>(
+    past: &Past<ExpiringLwwMapEdit<K, V>>,
+    target: &K,
+) -> Past<Option<(u64, V)>> {
+    past.part(|number, act| match act {
+        Act::Edit(ExpiringLwwMapEdit::Insert(key, value, ttl)) if key == target => {
+            Some(Act::Edit(Some((past.seen_by(number).now_millis() + ttl, value.clone()))))
+        }
+        Act::Edit(ExpiringLwwMapEdit::Remove(key)) if key == target => Some(Act::Edit(None)),
+        Act::Reset => Some(Act::Reset),
+        Act::Edit(_) => None,
+    })
+}
+
+/// Returns the keys whose latest write has a value, even if it has expired.
+fn winners<K: SampleKey, V: Sample>(past: &Past<ExpiringLwwMapEdit<K, V>>) -> BTreeMap<K, (u64, V)> {
+    let winners = past.acts().filter_map(|(_, act)| {
+        let Act::Edit(ExpiringLwwMapEdit::Insert(key, ..)) = act else { return None };
+        Some((key.clone(), sibling_values(&timed_writes(past, key)).into_iter().next()??))
+    });
+    winners.collect()
+}
+
+impl<K: SampleKey, V: Sample> Specified for ExpiringLwwMap<K, V> {
+    fn expected(past: &Past<Self::Edit>) -> Self::Shown {
+        let mut shown = winners(past);
+        shown.retain(|_, (deadline, _)| *deadline > 0);
+        shown
+    }
+
+    /// An expired key counts as content until it is collected.
+    fn is_absent(past: &Past<Self::Edit>) -> bool {
+        winners(past).is_empty()
+    }
+
+    fn stamped_above(
+        edit: &Self::Edit,
+        _: &Past<Self::Edit>,
+        base: &Past<Self::Edit>,
+    ) -> Option<Option<Stamp>> {
+        match edit {
+            ExpiringLwwMapEdit::Insert(key, ..) | ExpiringLwwMapEdit::Remove(key) => {
+                Some(max_stamp(&timed_writes(base, key)))
+            }
+            ExpiringLwwMapEdit::Clear => None,
+        }
+    }
+
+    /// Leaves out `clear`, because the order of its removals is not specified.
+    fn specified_edits() -> BoxedStrategy<Self::Edit> {
+        ExpiringLwwMapEdit::of_one_key()
+    }
+}
