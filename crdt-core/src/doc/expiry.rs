@@ -41,6 +41,10 @@ pub struct Census {
     pub first_end: Option<Stamp>,
     /// The same among the watched dots.
     pub first_watched_end: Option<Stamp>,
+    /// The latest deadline that has passed.
+    pub last_deadline: Option<Stamp>,
+    /// The earliest deadline that has not passed.
+    pub next_deadline: Option<Stamp>,
 }
 
 impl Census {
@@ -121,6 +125,11 @@ impl<T: Crdt> Doc<T> {
                 }
                 census.records += usize::from(end <= now);
                 census.first_end = earlier(census.first_end, end);
+                if end <= now {
+                    census.last_deadline = census.last_deadline.max(lifetime.deadline());
+                } else {
+                    census.next_deadline = earlier(census.next_deadline, end);
+                }
                 if census.first_watched_end.is_none_or(|first| end < first)
                     && watched.is_some_and(|watched| watched.contains(dot))
                 {

@@ -1,4 +1,4 @@
-//! Watches of single values. One task per document computes all of them again after its changes.
+//! Watches of single values. One task per document computes all of them again after its changes and its deadlines.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crdt_core::Doc;
+use crdt_core::clock::Stamp;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blocking::MAX_CLOSURE_TIME;
 use super::node::Node;
 use super::subscription::Subscription;
 use crate::net::document::held_locks::{HeldLock, LockMode};
+use crate::net::document::loaded::Loaded;
 use crate::net::document::node_task::node_task;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::document::registry::DocumentGuard;
@@ -65,13 +67,21 @@ struct Refresher<T: Replicated> {
     has_finished: bool,
 }
 
+/// The time at which a round of all closures began.
+#[derive(Clone, Copy)]
+struct RoundStart {
+    wall: Stamp,
+    /// The node's first tick after it.
+    next_tick: Instant,
+}
+
 /// # Watching one value
 impl<T: Replicated> Node<T> {
-    /// Follows the result of `read`. The watch wakes only if a local or remote change makes that result differ.
+    /// Follows the result of `read`. The watch wakes only if a change, or the expiry of a key, makes that result differ.
     ///
-    /// `read` runs once in this call, and then in a task of the node after each burst of changes. It runs like the closure
-    /// of [`Node::read`], so keep it short. Time alone does not run it, so a key's expiry shows only after the next change.
-    /// If it panics in the task, only this watch ends.
+    /// `read` runs once in this call, and then in a task of the node after each burst of changes, and within a second of the
+    /// deadline of a key in an expiring map. It runs like the closure of [`Node::read`], so keep it short. If it panics in
+    /// the task, only this watch ends.
     ///
     /// ```
     /// use crdt_core::LwwMap;
@@ -201,12 +211,14 @@ impl<T: Replicated> Refresher<T> {
 
     async fn run(mut self) {
         let mut is_shut_down = self.guard.is_shut_down.subscribe();
+        let mut last_round = RoundStart::now(&self.hub);
         loop {
             tokio::select! {
                 biased;
                 () = self.wake.notified() => {}
                 _ = self.subscription.changed() => {}
                 _ = is_shut_down.wait_for(|is_shut_down| *is_shut_down) => {}
+                () = until_expiry(&self.hub, &self.guard, last_round), if T::HAS_EXPIRY => {}
             }
             if self.hub.shutdown.get().is_some() {
                 // A closure that waits for the dropping thread would hold the lock that the shutdown needs.
@@ -217,6 +229,7 @@ impl<T: Replicated> Refresher<T> {
             self.watches.extend(self.document.value_watches.take_added());
             let has_ended =
                 self.subscription.has_ended() || *is_shut_down.borrow() || self.guard.is_deleted();
+            last_round = RoundStart::now(&self.hub);
             let (held, ended) = self.refresh();
             for watch in ended.into_iter().chain(self.watches.extract_if(.., |_| has_ended)) {
                 drop_quietly(watch);
@@ -250,6 +263,28 @@ impl<T: Replicated> Drop for Refresher<T> {
             self.document.value_watches.close();
         }
         self.guard.release_handle();
+    }
+}
+
+impl RoundStart {
+    fn now(hub: &Hub) -> Self {
+        Self {
+            wall: Stamp::from_millis(env::wall_ms_of(&hub.name)),
+            next_tick: env::instant() + env::until_tick(hub.started),
+        }
+    }
+}
+
+/// Waits for the first tick at which a key may have expired since a round. The other ticks run no closure.
+async fn until_expiry(hub: &Hub, document: &Loaded, round: RoundStart) {
+    let mut tick = round.next_tick;
+    loop {
+        sleep_until(tick).await;
+        let now = RoundStart::now(hub);
+        if document.read(|engine| engine.may_have_expired(round.wall, now.wall)) {
+            return;
+        }
+        tick = now.next_tick;
     }
 }
 

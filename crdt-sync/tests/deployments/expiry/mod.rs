@@ -1,4 +1,4 @@
-//! The collection of expired and removed keys of an `ExpiringMap` (I59).
+//! The collection of expired and removed keys of the expiring maps (I59).
 
 mod cluster;
 mod history;
@@ -6,6 +6,7 @@ mod model;
 mod named;
 mod recovery;
 mod scenarios;
+mod watches;
 
 use std::ops::Range;
 use std::time::Duration;

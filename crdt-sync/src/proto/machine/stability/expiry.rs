@@ -1,4 +1,4 @@
-//! Decides when the keys of an [`ExpiringMap`](crdt_core::ExpiringMap) need a stability round.
+//! Decides when the keys of an expiring map need a stability round.
 //!
 //! Each check begins with a *census* of the lifetimes in the document, in pages. A round is needed if one of them has ended
 //! on the slowest known clock. The local clock alone would start one useless round after another while a member is behind.
@@ -49,6 +49,18 @@ impl Machine {
     #[cfg(feature = "quic")]
     pub(crate) fn expiry_due(&self) -> Option<Duration> {
         self.stability_due().filter(|_| self.state.doc().has_expiry())
+    }
+
+    /// Returns whether a key may have expired after `since`, and up to `now`. Only a census can rule that out.
+    #[cfg(feature = "quic")]
+    pub(crate) fn may_have_expired(&self, since: Stamp, now: Stamp) -> bool {
+        let Some(expiry) = &self.stability.expiry else { return true };
+        // A census can skip keys if some entries are unreadable.
+        let has_all_keys = expiry.taken.is_some_and(|taken| taken.doc_version == self.doc_version())
+            && self.state.doc().unreadable_len() == 0;
+        !has_all_keys
+            || expiry.census.last_deadline.is_some_and(|last| since < last)
+            || expiry.census.next_deadline.is_some_and(|next| next <= now)
     }
 
     /// Continues the census if one is due. Returns whether it is up to date.
