@@ -6,14 +6,20 @@
 //! The searches visit the dots of the document, and ask the view for the lifetime of each. So they find all entries of
 //! any type of value, including those of unknown fields. They run in pages, and the document may change in between.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::iter;
 
+use super::found_records::FoundRecords;
 use super::{Delta, Doc};
 use crate::clock::{BLOCK, CausalContext, Stamp};
 use crate::dot::{Dot, ReplicaId};
 use crate::sort;
 use crate::view::{Crdt, Lifetime};
+
+/// A search holds one dot for this many entries of the document. A held dot takes up to 50 bytes, and an entry at least 60.
+const ENTRIES_PER_FOUND_DOT: usize = 6;
+/// A search always holds this many dots, so that a small document needs one pass.
+const MIN_FOUND_DOTS: usize = 8_192;
 
 /// The position of a search in pages.
 #[derive(Clone, Copy, Debug)]
@@ -60,16 +66,9 @@ impl Census {
 pub(super) struct EndedRecords {
     cursor: Cursor,
     /// By the [name](Doc::record_name) of each record.
-    found: BTreeMap<Dot, Record>,
-}
-
-#[derive(Debug)]
-enum Record {
-    /// All dots so far are stable. The list lacks the dot that names the record.
-    Stable(Vec<Dot>),
-    /// Some replica may lack a dot. Its insertion of the key would not replace that entry, but would lose the entries
-    /// that hide it.
-    Unstable,
+    found: FoundRecords,
+    /// The most entries that the document has had. A limit that shrank with the document would cost many passes.
+    peak_entries: usize,
 }
 
 /// # Expiry
@@ -98,11 +97,16 @@ impl<T: Crdt> Doc<T> {
     /// ```
     #[doc(alias("sweep", "purge", "remove_expired"))]
     pub fn collect_expired(&self, stable: &CausalContext, horizon: Stamp) -> Delta<T> {
-        let (mut ended, mut dots) = (EndedRecords::default(), Vec::new());
-        self.find_ended(&mut ended, stable, horizon, usize::MAX);
-        self.take_ended(&mut ended, (stable, horizon), usize::MAX, &mut dots);
-        sort::ascending(&mut dots);
-        Delta::new(Vec::new(), dots.into_iter().collect())
+        let (mut ended, mut dots, mut dead) = (EndedRecords::default(), Vec::new(), CausalContext::default());
+        loop {
+            while !self.find_ended(&mut ended, stable, horizon, usize::MAX) {}
+            self.take_ended(&mut ended, (stable, horizon), MIN_FOUND_DOTS, &mut dots);
+            if dots.is_empty() {
+                return Delta::new(Vec::new(), dead);
+            }
+            sort::ascending(&mut dots);
+            dead.union_with(&dots.drain(..).collect());
+        }
     }
 
     /// Adds about `page` dots to the count of the records that have ended at `now`.
@@ -140,7 +144,8 @@ impl<T: Crdt> Doc<T> {
         });
     }
 
-    /// Searches about `page` dots for records that have ended at `horizon`. Returns whether the search is complete.
+    /// Searches about `page` dots for records that have ended at `horizon`. Returns `true` if a record can be taken, or if
+    /// none is left. Call it again before each batch, because one pass may not find all records.
     pub(super) fn find_ended(
         &self,
         ended: &mut EndedRecords,
@@ -148,19 +153,24 @@ impl<T: Crdt> Doc<T> {
         horizon: Stamp,
         page: usize,
     ) -> bool {
-        let EndedRecords { cursor, found } = ended;
+        let EndedRecords { cursor, found, peak_entries } = ended;
+        *peak_entries = self.live_len().max(*peak_entries);
+        let limit = MIN_FOUND_DOTS.max(*peak_entries / ENTRIES_PER_FOUND_DOT);
         *cursor = self.visit_page(*cursor, page, &mut |dot, slot| {
             let Some(lifetime) = self.ended_lifetime(slot, horizon) else { return };
-            let name = self.record_name(dot, lifetime);
-            match found.entry(name).or_insert(Record::Stable(Vec::new())) {
-                record if !stable.contains(dot) => *record = Record::Unstable,
-                Record::Stable(dots) if dot != name => dots.push(dot),
-                Record::Stable(_) | Record::Unstable => {}
-            }
+            // Some replica may lack an unstable dot. Its insertion of the key would not replace that entry, but would
+            // lose the entries that hide it.
+            found.add(self.record_name(dot, lifetime), stable.contains(dot).then_some(dot), limit);
         });
         // A blocked search ends early, so it can lack some dots of a record.
         if self.is_collection_blocked() {
-            found.clear();
+            *found = FoundRecords::default();
+        }
+        if matches!(cursor, Cursor::Done)
+            && found.first_garbage(|name| self.is_still_garbage(name, stable, horizon)).is_none()
+            && found.begin_next_pass()
+        {
+            *cursor = Cursor::default();
         }
         matches!(cursor, Cursor::Done)
     }
@@ -173,34 +183,33 @@ impl<T: Crdt> Doc<T> {
         most: usize,
         out: &mut Vec<Dot>,
     ) {
-        debug_assert!(
-            matches!(ended.cursor, Cursor::Done),
-            "only a complete search knows all dots of a record"
-        );
+        let EndedRecords { cursor, found, .. } = ended;
+        debug_assert!(matches!(cursor, Cursor::Done), "only a complete pass knows all dots of a record");
         while out.len() < most
-            && let Some((name, record)) = ended.found.pop_first()
+            && let Some(name) = found.first_garbage(|name| self.is_still_garbage(name, stable, horizon))
         {
-            // The key may have been inserted again since the search.
-            let lifetime = self.slot(name).and_then(|slot| self.ended_lifetime(slot, horizon));
-            let (Record::Stable(mut dots), Some(lifetime)) = (record, lifetime) else { continue };
-            if !self.siblings(self.record_name(name, lifetime)).iter().all(|dot| stable.contains(*dot)) {
+            if !found.is_first_larger_than(most.saturating_add(1)) {
+                out.extend(iter::from_fn(|| found.pop_dot(name)));
                 continue;
             }
-            if dots.len() > most {
-                // The name goes last, so the record stays hidden in between: it is the removal or the latest deadline.
-                // Siblings go together. Otherwise a concurrent insertion could keep an entry whose tombstone is gone.
-                while out.len() < most
-                    && let Some(dot) = dots.pop()
-                {
-                    let siblings = self.siblings(dot).into_iter();
-                    out.extend(siblings.filter(|sibling| *sibling != name && stable.contains(*sibling)));
-                }
-                ended.found.insert(name, Record::Stable(dots));
-            } else {
-                out.extend(dots);
-                out.push(name);
+            // The name goes last, so the record stays hidden in between: it is the removal or the latest deadline.
+            // Siblings go together. Otherwise a concurrent insertion could keep an entry whose tombstone is gone.
+            while out.len() < most
+                && let Some(dot) = found.pop_dot(name)
+            {
+                let siblings = self.siblings(dot).into_iter();
+                out.extend(siblings.filter(|sibling| *sibling != name && stable.contains(*sibling)));
             }
+            found.add(name, Some(name), usize::MAX);
         }
+    }
+
+    /// Returns whether a found record has still ended. Its key may have been inserted again since the search.
+    fn is_still_garbage(&self, name: Dot, stable: &CausalContext, horizon: Stamp) -> bool {
+        let lifetime = self.slot(name).and_then(|slot| self.ended_lifetime(slot, horizon));
+        lifetime.is_some_and(|lifetime| {
+            self.siblings(self.record_name(name, lifetime)).iter().all(|dot| stable.contains(*dot))
+        })
     }
 
     /// Returns the outermost lifetime above an entry that has ended at `horizon`.

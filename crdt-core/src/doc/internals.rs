@@ -94,7 +94,8 @@ impl<T: Crdt> Doc<T> {
         is_invisible
     }
 
-    /// Searches about `page` more dots for expired keys. Returns whether the search is complete.
+    /// Searches about `page` more dots for expired keys. Returns whether [`collect_next`](Doc::collect_next) may follow.
+    /// Call it before each batch, because a search that limits its memory takes several passes.
     pub fn search_expired(&self, garbage: &mut Garbage, page: usize) -> bool {
         self.find_ended(&mut garbage.ended, &garbage.stable, garbage.horizon, page)
     }

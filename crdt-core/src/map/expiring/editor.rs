@@ -120,10 +120,26 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// It also gets the expired keys that have not been collected, because another replica may have extended them. Keys
     /// that have not arrived here stay.
     pub fn retain(&self, mut keep: impl FnMut(&K, V::Editor<'_>) -> bool) {
-        for key in self.keys_with(|_| true) {
-            if !keep(&key, self.edit(&key)) {
-                self.remove(&key);
+        // If a value has only fields of a newer build, its key can be live here, and still be absent among the records.
+        let mut unlisted = Vec::new();
+        if self.records.has_unknown_entries() {
+            unlisted = self.keys_with(|_| true);
+            unlisted.retain(|key| !self.records.contains_key(key));
+        }
+        let mut visit = |key: &K, value: V::Editor<'_>| {
+            if !keep(key, value) {
+                self.remove(key);
             }
+        };
+        self.records.retain(|key, record| {
+            if record.lifetime.deadline().is_some() {
+                visit(key, record.value);
+            }
+            // The removal of a record would not write the mark that wins against an extension.
+            true
+        });
+        for key in &unlisted {
+            visit(key, self.edit(key));
         }
     }
 

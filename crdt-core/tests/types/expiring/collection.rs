@@ -26,12 +26,14 @@ fn garbage_of<T: Crdt>(doc: &Doc<T>, horizon: u64) -> Garbage {
 
 /// Completes the search, and merges batches of about `most` dots. Returns the number of batches.
 fn finish<T: Crdt>(doc: &mut Doc<T>, garbage: &mut Garbage, most: usize) -> usize {
-    while !doc.search_expired(garbage, PAGE) {}
     let mut batches = 0;
-    while doc.merge(doc.collect_next(garbage, most)) {
+    loop {
+        while !doc.search_expired(garbage, PAGE) {}
+        if !doc.merge(doc.collect_next(garbage, most)) {
+            return batches;
+        }
         batches += 1;
     }
-    batches
 }
 
 #[test]
@@ -202,4 +204,35 @@ fn a_partly_collected_record_shows_no_banned_element_after_a_concurrent_insertio
     start.merge(insertion);
     finish(&mut start, &mut garbage, 10);
     assert_eq!(start.at(time(100)).get(&1).map(RwSet::sorted), Some(vec![&77]));
+}
+
+#[test]
+fn a_search_in_several_passes_frees_whole_records_behind_those_that_must_stay() {
+    // The records that must stay fill the first pass. The two entries of each record have different writers.
+    const KEPT: u16 = 5_000;
+    const KEYS: u16 = 12_000;
+    let mut logins = Doc::<Logins>::new();
+    insert(&mut logins, 1, 0..KEYS, 100);
+    let edit = |logins: &mut Doc<Logins>, id, keys: Range<u16>| {
+        let _ = logins.update(&mut writer(id, 0), |logins| keys.for_each(|key| logins.edit(&key).set(0)));
+    };
+    edit(&mut logins, 2, KEPT..KEYS);
+    let mut garbage = garbage_of(&logins, 100);
+    edit(&mut logins, 3, 0..KEPT);
+
+    let at_once = logins.collect_expired(&garbage.stable, time(100));
+    assert_eq!(at_once.dead().len(), 2 * u64::from(KEYS - KEPT));
+    finish(&mut logins, &mut garbage, 1_000);
+    assert_eq!(live(&logins, 0), Vec::from_iter((0..KEPT).map(|key| (key, 0, 100))));
+    assert_eq!(logins.live_len(), 2 * usize::from(KEPT));
+}
+
+#[test]
+fn a_search_takes_at_most_a_fifth_of_the_memory_of_its_document() {
+    let mut logins = Doc::<Logins>::new();
+    insert(&mut logins, 1, 0..30_000, 100);
+    let mut garbage = garbage_of(&logins, 100);
+    let heap = allocation_counter::measure(|| while !logins.search_expired(&mut garbage, usize::MAX) {});
+    let bytes = logins.stats().bytes as u64;
+    assert!(heap.bytes_max <= bytes / 5, "{} bytes for a document of {bytes}", heap.bytes_max);
 }

@@ -268,6 +268,40 @@ fn retain_also_removes_an_expired_key_that_another_replica_has_extended() {
 }
 
 #[test]
+fn retain_allocates_nothing_for_the_keys_that_it_keeps() {
+    let (mut me, mut logins) = (writer(1, 0), Doc::<Logins>::new());
+    let _ = logins.update(&mut me, |logins| (0..2_000).for_each(|key| logins.insert(key, ms(1000)).set(key)));
+    let heap = allocation_counter::measure(|| {
+        let _ = logins.stage(&mut me, |logins| {
+            logins.retain(|key, _| *key != 7);
+            assert!(logins.contains_key(&6) && !logins.contains_key(&7));
+            Ok::<(), ()>(())
+        });
+    });
+    assert!(heap.bytes_total < 10_000, "{} bytes", heap.bytes_total);
+}
+
+#[test]
+fn retain_removes_a_key_whose_value_has_only_fields_of_a_newer_build() {
+    #[derive(Crdt)]
+    struct Before {
+        #[crdt(tag = 1)]
+        user: LwwRegister<u8>,
+    }
+    #[derive(Crdt)]
+    struct After {
+        #[crdt(tag = 2)]
+        role: LwwRegister<u8>,
+    }
+    let mut new = Doc::<ExpiringMap<u8, After>>::new();
+    let _ = new.update(&mut writer(1, 0), |logins| logins.insert(1, ms(1000)).role.set(1));
+    let mut old = Doc::<ExpiringMap<u8, Before>>::decode(&new.encode().unwrap(), &Limits::default()).unwrap();
+    assert!(old.at(time(0)).contains_key(&1));
+    let _ = old.update(&mut writer(2, 0), |logins| logins.retain(|_, _| false));
+    assert!(old.at(time(0)).is_empty());
+}
+
+#[test]
 fn clear_wins_for_the_keys_that_it_saw_and_keeps_the_others() {
     let write: Edit<'_, Logins> = &|logins| {
         logins.touch(&1, ms(3000)).unwrap().set(11);
