@@ -27,7 +27,7 @@ use crate::view::Crdt;
 /// | type | its entry |
 /// |---|---|
 /// | a derived struct `Shop` | the enum `ShopEntry`, with a variant for each field |
-/// | `OrMap`, `LwwMap`, `RwSet` | a pair of the key and the rest |
+/// | `OrMap`, `LwwMap`, the expiring maps, `RwSet` | a pair of the key and the rest |
 /// | `OrSet`, `GSet` | the element |
 /// | `List` | a [`ListEntry`](crate::entry::ListEntry), with the id of its item |
 /// | `Text`, `Json` | an argument for `text` or `json`, which need the feature `derive` |

@@ -41,7 +41,9 @@ pub struct Census {
     cursor: Cursor,
     /// The number of records that have expired or were removed.
     pub records: usize,
-    /// The number of their entries.
+    /// The number of those that have expired.
+    pub expired: usize,
+    /// The number of the entries of all those records.
     pub entries: usize,
     /// The earliest end of any lifetime, even in the future.
     pub first_end: Option<Stamp>,
@@ -61,9 +63,20 @@ impl Census {
     }
 }
 
+/// The replicas that the stable dots and the horizon of a collection cover.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Quorum {
+    /// All replicas.
+    #[default]
+    All,
+    /// Some replicas are absent, so only [`Doc::collect_partially`] may run.
+    Present,
+}
+
 /// The progress of one collection of records.
 #[derive(Debug, Default)]
 pub(super) struct EndedRecords {
+    pub(super) quorum: Quorum,
     cursor: Cursor,
     /// By the [name](Doc::record_name) of each record.
     found: FoundRecords,
@@ -129,10 +142,11 @@ impl<T: Crdt> Doc<T> {
                 }
                 census.records += usize::from(end <= now);
                 census.first_end = earlier(census.first_end, end);
-                if end <= now {
-                    census.last_deadline = census.last_deadline.max(lifetime.deadline());
-                } else {
+                if now < end {
                     census.next_deadline = earlier(census.next_deadline, end);
+                } else if lifetime.deadline().is_some() {
+                    census.expired += 1;
+                    census.last_deadline = census.last_deadline.max(Some(end));
                 }
                 if census.first_watched_end.is_none_or(|first| end < first)
                     && watched.is_some_and(|watched| watched.contains(dot))
@@ -153,14 +167,16 @@ impl<T: Crdt> Doc<T> {
         horizon: Stamp,
         page: usize,
     ) -> bool {
-        let EndedRecords { cursor, found, peak_entries } = ended;
+        let EndedRecords { quorum, cursor, found, peak_entries } = ended;
         *peak_entries = self.live_len().max(*peak_entries);
         let limit = MIN_FOUND_DOTS.max(*peak_entries / ENTRIES_PER_FOUND_DOT);
         *cursor = self.visit_page(*cursor, page, &mut |dot, slot| {
             let Some(lifetime) = self.ended_lifetime(slot, horizon) else { return };
             // Some replica may lack an unstable dot. Its insertion of the key would not replace that entry, but would
             // lose the entries that hide it.
-            found.add(self.record_name(dot, lifetime), stable.contains(dot).then_some(dot), limit);
+            let must_stay =
+                !stable.contains(dot) || *quorum == Quorum::Present && self.waits_for_absent(dot, lifetime);
+            found.add(self.record_name(dot, lifetime), (!must_stay).then_some(dot), limit);
         });
         // A blocked search ends early, so it can lack some dots of a record.
         if self.is_collection_blocked() {
@@ -213,7 +229,7 @@ impl<T: Crdt> Doc<T> {
     }
 
     /// Returns the outermost lifetime above an entry that has ended at `horizon`.
-    fn ended_lifetime(&self, slot: T::Slot, horizon: Stamp) -> Option<&Lifetime> {
+    pub(super) fn ended_lifetime(&self, slot: T::Slot, horizon: Stamp) -> Option<&Lifetime> {
         let mut outermost = None;
         self.root.lifetimes(slot, &mut |lifetime| {
             if lifetime.end() <= horizon {

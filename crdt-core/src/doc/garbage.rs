@@ -2,7 +2,7 @@
 
 use alloc::vec::{IntoIter, Vec};
 
-use super::expiry::EndedRecords;
+use super::expiry::{EndedRecords, Quorum};
 use super::{Delta, Doc};
 use crate::clock::{BLOCK, CausalContext, Stamp};
 use crate::dot::Dot;
@@ -34,6 +34,22 @@ impl From<CausalContext> for Garbage {
     }
 }
 
+impl Garbage {
+    /// Begins a collection of the dots that this quorum has seen.
+    #[must_use]
+    pub fn new(stable: CausalContext, quorum: Quorum) -> Self {
+        let mut garbage = Self::from(stable);
+        garbage.ended.quorum = quorum;
+        garbage
+    }
+
+    /// Returns the replicas that have seen the stable dots.
+    #[must_use]
+    pub fn quorum(&self) -> Quorum {
+        self.ended.quorum
+    }
+}
+
 /// # Incremental garbage collection
 impl<T: Crdt> Doc<T> {
     /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
@@ -43,6 +59,7 @@ impl<T: Crdt> Doc<T> {
     /// scan.
     #[doc(hidden)]
     pub fn collect_next(&self, garbage: &mut Garbage, most: usize) -> Delta<T> {
+        debug_assert!(garbage.quorum() == Quorum::All, "a tombstone waits for all replicas");
         let Garbage { stable, writers, found, horizon, ended } = garbage;
         let mut dots = Vec::new();
         if T::HAS_EXPIRY {

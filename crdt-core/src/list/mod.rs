@@ -433,6 +433,12 @@ impl<V: Crdt> Crdt for List<V> {
         }
     }
 
+    fn drop_expired_value(editor: &Self::Editor<'_>, ListEntry(entry): &Self::Entry, dot: Dot) {
+        if let Kind::Content { item, entry } = entry {
+            V::drop_expired_value(&editor.item(item.resolve(dot.replica)), entry, dot);
+        }
+    }
+
     fn lifetimes<'a>(&'a self, ListSlot { item, part }: Self::Slot, each: &mut dyn FnMut(&'a Lifetime)) {
         if let Part::Content(slot) = part {
             self.items.all.get(item).1.value.lifetimes(slot, each);

@@ -4,6 +4,7 @@
 //!
 //! 1. An extension writes only the deadline, so it cannot undo a concurrent edit.
 //! 2. A clock only hides a key. The key is deleted when no replica can extend it any more, and all have seen its removal.
+//!    I61 has the exception for a replica that stays absent.
 
 mod crdt;
 mod editor;
@@ -26,7 +27,8 @@ use crate::view::{Crdt, LifetimeRegister};
 /// the pages of a cache, use an [`ExpiringLwwMap`](crate::ExpiringLwwMap).
 ///
 /// Writes take a time to live (TTL), and reads take the time: see [`at`](Self::at). An expired key is hidden at once. A
-/// `Node` frees its memory later, when no member can extend it any more. The program needs no sweep. Without a node, call
+/// `Node` frees its memory later, when no member can extend it any more. It waits for an absent member for an hour, and then
+/// until over 100,000 keys have expired. The program needs no sweep. Without a node, call
 /// [`Doc::collect_expired`](crate::Doc::collect_expired).
 ///
 /// ```

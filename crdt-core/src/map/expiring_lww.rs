@@ -125,6 +125,10 @@ impl<V> KeyLifetime for Write<Timed<V>> {
     fn winner(&self) -> Option<(LocalDot, Expiry)> {
         Some((self.dot, self.value().map_or(Expiry::Removed, |(deadline, _)| Expiry::At(*deadline))))
     }
+
+    fn is_whole_write(&self) -> bool {
+        true
+    }
 }
 
 // The map does not report its `tombstones`, because a removal is a lifetime that has ended.
@@ -140,6 +144,10 @@ view_through!(
             if let Some(winner) = self.inner.collectable_winner(slot) {
                 each(winner);
             }
+        }
+
+        fn drop_expired_value(editor: &Self::Editor<'_>, (key, _): &Self::Entry, _dot: Dot) {
+            editor.inner.remove_just_after_winner(key.clone());
         }
 
         fn contest(&self, dot: LocalDot, slot: u32) -> Option<LocalDot> {

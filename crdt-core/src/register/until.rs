@@ -14,8 +14,8 @@ const MIN_REAL_MS: u64 = 1_000_000_000_000;
 /// The deadline is part of the value, so an expired value never reappears, even from a replica that was unreachable.
 /// Among concurrent writes, the later deadline wins. An expired value is only hidden, and stays until it is replaced.
 ///
-/// Use an [`ExpiringMap`](crate::ExpiringMap) for sessions, rate limits and caches. It frees expired keys, and extends a
-/// key without undoing a concurrent edit or removal.
+/// Use an [`ExpiringMap`](crate::ExpiringMap) for sessions and rate limits. It frees expired keys, and extends a
+/// key without undoing a concurrent edit or removal. For a cache, use an [`ExpiringLwwMap`](crate::ExpiringLwwMap).
 ///
 /// ```
 /// use crdt_core::{Doc, RankedRegister, Replica, Until};

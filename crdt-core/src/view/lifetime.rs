@@ -32,6 +32,11 @@ pub trait KeyLifetime {
     /// Returns the entry that decides the end, with its dot. An edit has none if its key has not arrived, or has been
     /// collected.
     fn winner(&self) -> Option<(LocalDot, Expiry)>;
+
+    /// Returns whether that entry also has the value. It then hides all earlier writes, even after its deadline.
+    fn is_whole_write(&self) -> bool {
+        false
+    }
 }
 
 /// The lifetime of a key in any expiring map. See [`Crdt::lifetimes`](super::Crdt::lifetimes).

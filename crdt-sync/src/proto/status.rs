@@ -27,7 +27,7 @@ pub struct Status {
     pub log_bytes: usize,
     /// Live entries with a key or value that this build cannot read. An upgrade of the program makes them visible.
     pub unreadable: usize,
-    /// Expired and removed keys of an [`ExpiringMap`](crdt_core::ExpiringMap) that wait for garbage collection. The node
+    /// Expired and removed keys of expiring maps that wait for garbage collection. The node
     /// counts them every 10 to 25 seconds.
     pub expired: usize,
     /// Stored records that a [new required field](crdt_core::codec::HiddenRecords) hid when the node loaded the document.

@@ -112,6 +112,31 @@ struct After {
     logins: ExpiringMap<usize, LwwRegister<usize>>,
 }
 
+#[test]
+fn the_release_neither_loses_nor_revives_a_page_of_a_field_that_it_lacks() {
+    #[derive(crdt_core::Crdt)]
+    struct Cache {
+        #[crdt(tag = 1)]
+        starts: crdt_core::GSet<usize>,
+        #[crdt(tag = 2)]
+        pages: crdt_core::ExpiringLwwMap<u8, u16>,
+    }
+    let (mut me, day) = (crdt_core::Replica::random(), Duration::from_secs(24 * 3600));
+    let (mut early, mut late) = (crdt_core::Doc::<Cache>::new(), crdt_core::Doc::<Cache>::new());
+    let _ = early.update(&mut me, |app| (1..=3).for_each(|key| app.pages.insert(key, 200, day)));
+    let _ = late.update(&mut me, |app| {
+        app.pages.insert(1, 503, Duration::ZERO);
+        app.pages.remove(&2);
+    });
+    late.merge_from(&early);
+
+    let mut old = released_core::Doc::<Before>::decode(&late.encode().unwrap(), &Default::default()).unwrap();
+    old.merge(old.collect_tombstones(&old.context()));
+    old.merge(old.collect_expired(&old.context(), released_core::clock::Stamp::MAX));
+    let back = crdt_core::Doc::<Cache>::decode(&old.encode().unwrap(), &Default::default()).unwrap();
+    assert_eq!((back.pages.at(me.now()).sorted(), back.live_len()), (vec![(&3, &200)], 5));
+}
+
 /// The secret and the stores of one cluster.
 struct Deployment {
     secret: String,

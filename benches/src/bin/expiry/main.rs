@@ -1,9 +1,11 @@
-//! Measures the costs of an `ExpiringMap` of logins on three nodes: `expiry [--keys 200000] [--hours 72]`.
+//! Measures the costs of both expiring maps with logins on three nodes: `expiry [--keys 200000] [--hours 72]`.
 //!
 //! Each login is one update, and lives for two minutes of virtual time. So 200,000 live logins mean 100,000 expiries a minute.
-//! The program runs with a tenth of the keys, with all keys, and then for `--hours` with 600 keys. Each run checks the live keys
-//! of all nodes. The heap includes a node's log, and the expired keys that wait for their collection.
+//! Each map runs with a tenth of the keys, and with all keys. An `ExpiringMap` then runs for `--hours` with 600 keys. Each run
+//! checks the live keys of all nodes. The heap includes a node's log, and the expired keys that wait for their collection.
 
+mod bulk;
+mod maps;
 mod mesh;
 
 use std::error::Error;
@@ -15,6 +17,7 @@ use crdt_core::clock::Stamp;
 use crdt_core::{Doc, LwwMap, Replica, ReplicaId};
 use lexopt::{Arg, Parser, ValueExt};
 
+use self::maps::{Logins, Merging, Plain};
 use self::mesh::{Holds, Mesh, NODES};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -44,18 +47,30 @@ fn main() -> Result {
     ensure(keys >= 1_000, "--keys takes at least 1000")?;
     ensure(hours >= 1, "--hours takes at least 1")?;
 
-    let (few, all) = (measure_costs(keys / 10)?, measure_costs(keys)?);
-    println!("| per node | {} live logins | {keys} | ratio |\n|---|---:|---:|---:|", keys / 10);
-    for ((name, few), (_, all)) in few.into_iter().zip(all) {
-        println!("| {name} | {few:.2} | {all:.2} | {:.1} |", all / few);
-    }
+    bulk::print(keys)?;
+    print_costs::<Plain>(keys)?;
+    print_costs::<Merging>(keys)?;
 
-    println!("\n| hours with {KEYS_OF_LONG_RUN} live logins | peak heap per node, kB |\n|---:|---:|");
-    let mut gateway = Gateway::new(KEYS_OF_LONG_RUN, TICK_OF_LONG_RUN)?;
+    println!("| hours with {KEYS_OF_LONG_RUN} live logins | peak heap per node, kB |\n|---:|---:|");
+    let mut gateway = Gateway::<Merging>::new(KEYS_OF_LONG_RUN, TICK_OF_LONG_RUN)?;
     for part in 1..=6 {
         let heap = gateway.run(Duration::from_secs(3600) * hours / 6)?;
         println!("| {:.1} | {:.0} |", f64::from(hours * part) / 6.0, heap.peak / 1e3);
     }
+    Ok(())
+}
+
+fn print_costs<T: Logins>(keys: u64) -> Result {
+    let (few, all) = (measure_costs::<T>(keys / 10)?, measure_costs::<T>(keys)?);
+    println!(
+        "| `{}`, per node | {} live logins | {keys} | ratio |\n|---|---:|---:|---:|",
+        T::NAME,
+        keys / 10
+    );
+    for ((name, few), (_, all)) in few.into_iter().zip(all) {
+        println!("| {name} | {few:.2} | {all:.2} | {:.1} |", all / few);
+    }
+    println!();
     Ok(())
 }
 
@@ -66,8 +81,8 @@ struct Heap {
 }
 
 /// A cluster with a constant rate of logins.
-struct Gateway {
-    mesh: Mesh,
+struct Gateway<T: Logins> {
+    mesh: Mesh<T>,
     live_keys: u64,
     /// The time of one tick. It must divide the TTL.
     step: Duration,
@@ -77,7 +92,7 @@ struct Gateway {
     bytes: i64,
 }
 
-impl Gateway {
+impl<T: Logins> Gateway<T> {
     fn new(live_keys: u64, step: Duration) -> Result<Self> {
         Ok(Self { mesh: Mesh::new()?, live_keys, step, logins: 0, bytes: 0 })
     }
@@ -121,14 +136,15 @@ impl Gateway {
 
     fn check(&self) -> Result {
         let live = self.first_live()..self.logins;
-        // A login has two entries, and is freed at most two minutes after its deadline.
+        // A login is freed at most two minutes after its deadline.
         let first_stored = self.logins_until(self.mesh.now.mono.saturating_sub(2 * TTL));
         for engine in &self.mesh.engines {
-            let logins = engine.doc().at(self.now());
-            let is_right = |login| logins.get(&key(login)).and_then(|it| it.get()) == Some(&value(login));
+            let (logins, now) = (engine.doc(), self.now());
+            let is_right = |login| logins.login(now, &key(login)) == Some(&value(login));
             ensure(live.clone().all(is_right), "a login is missing")?;
-            ensure(logins.len() as u64 == live.end - live.start, "an expired login is live")?;
-            ensure(engine.doc().live_len() as u64 <= 2 * (live.end - first_stored), "a login is not freed")?;
+            ensure(logins.count(now) as u64 == live.end - live.start, "an expired login is live")?;
+            let max_entries = T::ENTRIES_PER_LOGIN * (live.end - first_stored);
+            ensure(logins.live_len() as u64 <= max_entries, "a login is not freed")?;
         }
         Ok(())
     }
@@ -149,20 +165,27 @@ impl Gateway {
         let (logins, now) = (self.mesh.engines[0].doc(), self.now());
         let mut best = [f64::MAX; 2];
         for _ in 0..9 {
-            best[0] = best[0].min(time_get(&keys, |key| logins.at(black_box(now)).get(key)?.get())?);
+            best[0] = best[0].min(time_get(&keys, |key| logins.login(black_box(now), key))?);
             best[1] = best[1].min(time_get(&keys, |key| plain.get(key))?);
         }
         Ok(best)
     }
 }
 
-fn measure_costs(keys: u64) -> Result<Vec<(&'static str, f64)>> {
-    let mut gateway = Gateway::new(keys, TICK)?;
+fn measure_costs<T: Logins>(keys: u64) -> Result<Vec<(&'static str, f64)>> {
+    let mut gateway = Gateway::<T>::new(keys, TICK)?;
     gateway.run(WARM_UP)?;
     let first_hold = gateway.mesh.collection.longest;
     (gateway.mesh.writes, gateway.mesh.collection) = (Holds::default(), Holds::default());
     let heap = gateway.run(MEASURED)?;
     let [get, plain_get] = gateway.time_gets()?;
+
+    let (mut alone, mut me) = (Doc::<T>::new(), Replica::new(ReplicaId::from_u128(1)));
+    let map_alone = allocation_counter::measure(|| {
+        for login in 0..keys {
+            let _ = alone.update(&mut me, |logins| T::log_in(&logins, key(login), value(login), TTL));
+        }
+    });
 
     let Mesh { writes, collection, .. } = gateway.mesh;
     let millis = |time: Duration| time.as_secs_f64() * 1e3;
@@ -170,6 +193,10 @@ fn measure_costs(keys: u64) -> Result<Vec<(&'static str, f64)>> {
     let overhead = |bytes: f64| bytes / keys as f64 - PAYLOAD_BYTES as f64;
     Ok(vec![
         ("peak heap, MB", heap.peak / 1e6),
+        (
+            "bytes per login in the map alone, beyond its key and value",
+            overhead(map_alone.bytes_current as f64),
+        ),
         ("mean bytes per live login, beyond its key and value", overhead(heap.mean)),
         ("peak bytes per live login, beyond its key and value", overhead(heap.peak)),
         ("longest hold of the lock for collection, ms", millis(collection.longest.max(first_hold))),

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use cpu_time::ThreadTime;
-use crdt_core::{ExpiringMap, LwwRegister};
 use crdt_sync::proto::{Config, Engine, Now, PeerId};
 
 use crate::Result;
-
-pub(crate) type Logins = ExpiringMap<String, LwwRegister<String>>;
+use crate::maps::Logins;
 
 pub(crate) const NODES: usize = 3;
 const FRAME_BYTES: usize = 64 << 10;
@@ -21,9 +19,9 @@ pub(crate) struct Holds {
     pub(crate) total: Duration,
 }
 
-pub(crate) struct Mesh {
+pub(crate) struct Mesh<T: Logins> {
     /// The position of an engine is also its [`PeerId`] on the others.
-    pub(crate) engines: Vec<Engine<Logins>>,
+    pub(crate) engines: Vec<Engine<T>>,
     pub(crate) now: Now,
     /// The writes, and their merges on the other nodes.
     pub(crate) writes: Holds,
@@ -42,7 +40,7 @@ impl Holds {
     }
 }
 
-impl Mesh {
+impl<T: Logins> Mesh<T> {
     pub(crate) fn new() -> Result<Self> {
         let name = |number: usize| format!("node-{number}");
         let mut engines = Vec::new();
@@ -61,7 +59,7 @@ impl Mesh {
 
     pub(crate) fn log_in(&mut self, node: usize, key: String, value: String, ttl: Duration) -> Result {
         let (engine, now) = (&mut self.engines[node], self.now);
-        self.writes.time(|| engine.update(now, |logins| logins.insert(key, ttl).set(value)))?;
+        self.writes.time(|| engine.update(now, |logins| T::log_in(&logins, key, value, ttl)))?;
         Ok(())
     }
 
@@ -80,7 +78,7 @@ impl Mesh {
 }
 
 /// Delivers frames until no engine has any.
-fn deliver(engines: &mut [Engine<Logins>], now: Now, holds: &mut Holds) -> Result {
+fn deliver<T: Logins>(engines: &mut [Engine<T>], now: Now, holds: &mut Holds) -> Result {
     let mut has_sent = true;
     while std::mem::take(&mut has_sent) {
         for from in 0..NODES {

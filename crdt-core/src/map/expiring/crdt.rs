@@ -159,6 +159,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
         Records::vet(view.map(|view| &view.records), entry, dot, of)
     }
 
+    fn drop_expired_value(editor: &Self::Editor<'_>, entry: &Self::Entry, dot: Dot) {
+        Records::drop_expired_value(&editor.records, entry, dot);
+    }
+
     fn heap_bytes(&self) -> usize {
         self.records.heap_bytes()
     }

@@ -2,6 +2,7 @@
 
 mod collection;
 mod histories;
+mod partial;
 mod plain;
 mod values;
 

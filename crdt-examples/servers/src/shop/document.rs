@@ -24,7 +24,8 @@ pub(super) struct Shop {
     #[crdt(tag = 5)]
     revenue: GCounter,
     // Stores can still have data under tag 6, so do not use it again.
-    /// The discount of each code, in cents.
+    /// The discount of each code, in cents. In a new program, use an `ExpiringLwwMap<String, u32>`. Here, the stores and the
+    /// pods of the last release have this type.
     #[crdt(tag = 7)]
     #[serde(serialize_with = "ExpiringMap::serialize_live")]
     coupons: ExpiringMap<String, LwwRegister<u32>>,

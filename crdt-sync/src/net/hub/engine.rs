@@ -43,6 +43,8 @@ struct Effects {
     is_changed: bool,
     /// The members that are not connected to the engine, although its stability round needs all members (I35).
     missing_members: Vec<String>,
+    /// The members that a round for expired keys may soon skip.
+    absent_members: Vec<String>,
     /// Set if a named document has data that its store lacks.
     store_request: Option<Urgency>,
     /// Whether a write to a named document needed more escrow rights than the engine's current peers could supply.
@@ -166,6 +168,7 @@ impl Loaded {
             timeout,
             is_changed,
             missing_members,
+            absent_members: engine.take_absent(),
             store_request,
             lacks_peers,
         }
@@ -209,11 +212,18 @@ impl Loaded {
         if lacks_members && !can_reach_members && hub.few_links {
             request_links(hub, &effects.missing_members);
         }
+        // A round for expired keys will skip the members that stay absent, so each other one needs its substream.
+        let may_skip_members = !effects.absent_members.is_empty();
+        if may_skip_members && hub.few_links {
+            let unreachable = hub.read(Machine::unreachable_members);
+            let reachable = effects.absent_members.iter().filter(|name| !unreachable.contains(name));
+            request_links(hub, &Vec::from_iter(reachable.cloned()));
+        }
 
         // `needs_offer` is set while a peer that has the document may lack a substream. The first change opens the
         // missing substreams, and later changes reuse them. Closing a substream sets the flag again.
         let must_offer = effects.is_changed && self.needs_offer.swap(false, Ordering::SeqCst);
-        match OfferScope::new(must_offer, can_reach_members, effects.lacks_peers) {
+        match OfferScope::new(must_offer, can_reach_members || may_skip_members, effects.lacks_peers) {
             OfferScope::Nobody => {}
             OfferScope::Holders => hub.open_substreams_for_change(&self.name),
             OfferScope::Everybody => hub.open_substreams(&self.name),

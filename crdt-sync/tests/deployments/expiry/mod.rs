@@ -1,5 +1,7 @@
 //! The collection of expired and removed keys of the expiring maps (I59).
 
+mod absence;
+mod absence_model;
 mod cluster;
 mod history;
 mod model;

@@ -86,7 +86,7 @@ impl Machine {
         if let Some(round) =
             self.stability.round.as_ref().filter(|round| round.started_at + SLOW_ROUND < self.now)
             && let Some(name) =
-                self.roster.others().find(|name| !self.finished_members(round).contains(*name))
+                round.members(&self.roster).find(|name| !self.finished_members(round).contains(*name))
         {
             obstacles.push(format!(
                 "{name:?} does not acknowledge updates, so check its readiness and its connection"

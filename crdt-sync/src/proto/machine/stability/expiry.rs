@@ -9,6 +9,7 @@ use std::time::Duration;
 use crdt_core::Census;
 use crdt_core::clock::Stamp;
 
+use super::absence::Absences;
 use crate::proto::machine::Machine;
 use crate::proto::membership::stability::{Failover, MemberClock, Watched, horizon};
 use crate::proto::peer::queue::Message;
@@ -34,6 +35,7 @@ pub(super) struct Expiry {
     slowest: Option<MemberClock>,
     /// Whether the last check found that keys wait for that member, and that its clock is far behind.
     is_slowest_late: bool,
+    absences: Absences,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -170,9 +172,22 @@ impl Machine {
         self.census().map_or(0, |census| census.records)
     }
 
-    /// Returns the number of their entries.
+    /// Returns the number of those that have expired.
+    pub(super) fn keys_past_deadline(&self) -> usize {
+        self.census().map_or(0, |census| census.expired)
+    }
+
+    /// Returns the number of the entries of expired and removed keys.
     pub(super) fn expired_entries(&self) -> usize {
         self.census().map_or(0, |census| census.entries)
+    }
+
+    pub(super) fn absences(&self) -> Option<&Absences> {
+        self.stability.expiry.as_ref().map(|expiry| &expiry.absences)
+    }
+
+    pub(super) fn absences_mut(&mut self) -> Option<&mut Absences> {
+        self.stability.expiry.as_mut().map(|expiry| &mut expiry.absences)
     }
 
     fn census(&self) -> Option<&Census> {

@@ -9,12 +9,13 @@
 //!
 //! A round is not persisted. Abandoning one is safe, because the garbage then stays until the next round.
 //! [`blockers`] lists the obstacles to a round, and [`bloat`] estimates the garbage that they keep. [`expiry`] tells
-//! when expired keys need a round.
+//! when expired keys need a round, and [`absence`] when that round skips members.
 //!
 //! It uses from later layers: `escrow`, `escrow_mut`, `begin_client_round`, `end_client_round`,
 //! `clients_need_stability`, `has_client_receipts`, `collects_receipts`, `stage_receipt_collection`,
 //! `remove_conflicting_dots`.
 
+mod absence;
 mod bloat;
 mod blockers;
 mod expiry;
@@ -162,6 +163,7 @@ impl Machine {
         if !self.count_expired(now) {
             return BATCH_INTERVAL;
         }
+        self.track_absences(now);
         self.measure_bloat(now);
         // This searches the whole document, so one check does it at most once.
         let found = OnceCell::new();
@@ -178,7 +180,8 @@ impl Machine {
             }
             return self.stability_interval();
         }
-        let blockers = self.blockers().into_iter();
+        let skipped = self.skipped_members();
+        let blockers = self.blockers_except(skipped).into_iter();
         let mut missing: Vec<Option<String>> = blockers
             .filter(|blocker| !matches!(blocker, Blocker::Guests | Blocker::SlowClock { .. }))
             .map(|blocker| match blocker {
@@ -190,7 +193,7 @@ impl Machine {
             self.stability.replica_hosts = ReplicaHosts::Wanted;
             return CHECK_INTERVAL;
         };
-        missing.extend(keepers.into_iter().map(Some));
+        missing.extend(keepers.into_iter().filter(|name| !skipped.contains(name)).map(Some));
         // A quorum is not enough, because any missing member may hold a concurrent write.
         if !missing.is_empty() {
             self.stability.round = None;
@@ -202,7 +205,7 @@ impl Machine {
 
     /// Begins or continues a round that nothing blocks. Returns the time until the next check.
     fn advance_round(&mut self, now: Now) -> Duration {
-        let roster = self.roster.hash();
+        let (roster, skipped) = (self.roster.hash(), self.skipped_members().clone());
         let linked = || self.peers.values().filter(|peer| peer.is_live() && peer.is_member());
         // Rules 1 and 4. Earlier responses do not cover a changed roster. A restarted member may have lost a
         // write that it sent to a member that has already agreed, so no response would list that write.
@@ -213,7 +216,7 @@ impl Machine {
                 !round.agreed.contains(&peer.name)
                     && round.incarnations.get(&peer.name) != Some(&peer.capabilities.incarnation)
             };
-            round.roster != roster || linked().any(has_restarted)
+            round.roster != roster || round.skipped != skipped || linked().any(has_restarted)
         });
         if self.stability.round.is_none() {
             // The member list overrides the connections. So the round restarts until the list has each new
@@ -226,8 +229,8 @@ impl Machine {
             let incarnations = from_links.chain(listed).collect();
             self.begin_client_round();
             self.counters.stability_rounds += 1;
-            let round =
-                Round::begin(self.state.doc(), self.state.applied().clone(), roster, incarnations, now.mono);
+            let updates = self.state.applied().clone();
+            let round = Round::begin(self.state.doc(), updates, roster, incarnations, skipped, now.mono);
             self.stability.round = Some(Box::new(round));
         }
         self.ask_undecided_members();
@@ -241,6 +244,11 @@ impl Machine {
             return POLL_INTERVAL;
         };
         self.remember_slowest_clock(slowest, now);
+        if stable.is_partial() {
+            // Escrow rights and client replicas need the agreement of all members.
+            self.stability.stable = self.is_collector().then_some(stable);
+            return if self.stability.stable.is_some() { BATCH_INTERVAL } else { self.stability_interval() };
+        }
         self.escrow_mut().after_stability_round(now);
         self.end_client_round();
         let collects = self.is_collector() || self.collects_receipts() || self.requests_need_stability();
@@ -316,7 +324,7 @@ impl Machine {
             return;
         }
         let visited = self.finished_members(round);
-        let pending = self.roster.others().filter(|name| !visited.contains(*name));
+        let pending = round.members(&self.roster).filter(|name| !visited.contains(*name));
         // Connections that only wait for a response still count against the dial budget.
         let asked = round.requests.keys().filter_map(|id| self.peers.get(id));
         let busy =
@@ -329,18 +337,17 @@ impl Machine {
     /// Makes this node the collector if the same garbage outlasts the failover timeout, which is at least two
     /// check intervals.
     fn watch_collector(&mut self, has_garbage: impl Fn(&Self) -> bool, now: Now) {
-        // No node can collect while a member is unreachable, so the timeout restarts when it rejoins. Only
+        // No node can collect while an awaited member is unreachable, so the timeout restarts when it rejoins. Only
         // the host knows the connections of a named document.
         let has_links = self.stability.replica_hosts != ReplicaHosts::Roster
-            || self.roster.others().all(|name| self.is_reachable(name));
+            || self.unskipped_members().all(|name| self.is_reachable(name));
         if self.content != Content::Readable || !has_links || !has_garbage(self) {
             self.stability.failover = Failover::Idle;
             return;
         }
         // With few links, a round costs a visit to each member, so the deputies take turns by their names.
         let ahead = self
-            .roster
-            .others()
+            .unskipped_members()
             .filter(|name| self.config.few_links && *name < self.roster.local_name())
             .count();
         let timeout = self.stability_interval().saturating_mul(2 + 2 * ahead as u32);
@@ -372,7 +379,7 @@ impl Machine {
             return true;
         }
         if self.config.few_links {
-            return self.roster.others().all(|name| name > self.config.name.as_str());
+            return self.unskipped_members().all(|name| name > self.config.name.as_str());
         }
         let mut readers = self.peers.iter().filter(|(id, peer)| {
             peer.is_live() && !peer.capabilities.is_untyped && self.roster.is_supported(**id)
@@ -422,7 +429,7 @@ impl Machine {
     }
 
     fn is_held_by_all(&self, round: &Round) -> bool {
-        self.roster.others().all(|name| round.stored_by.contains(name))
+        round.members(&self.roster).all(|name| round.stored_by.contains(name))
     }
 
     /// Requests the peer's version vector once, and returns whether rule 3 holds. The peer must satisfy rule
@@ -451,22 +458,24 @@ impl Machine {
         if self.begin_write(now).is_err() {
             return false;
         }
-        if self.escrow_mut().close_deliveries(stable.dots(), now) {
+        if !stable.is_partial() && self.escrow_mut().close_deliveries(stable.dots(), now) {
             return true;
         }
-        if self.is_collector()
-            && !self.waits_for_clients()
-            && !stable.search_expired(self.state.doc(), PAGE_DOTS)
-        {
+        let frees_keys = self.is_collector() && !self.waits_for_clients();
+        if frees_keys && !stable.search_expired(self.state.doc(), PAGE_DOTS) {
             return true;
         }
         // A running state transfer buffers removed entries that it has not sent yet. A batch must fit into
         // that buffer, and into one update.
         let max_dots =
             (self.config.walk_stash / 2).min(self.config.max_update_bytes / 32).clamp(1, MAX_BATCH_DOTS);
-        let is_staged = self.stage_stable_requests(stable.dots(), max_dots)
-            || self.stage_receipt_collection(stable.dots(), max_dots)
-            || self.is_collector() && self.stage_garbage(stable, max_dots);
+        let is_staged = if stable.is_partial() {
+            frees_keys && stable.stage_partial_collection(self.state.doc_and_replica(), max_dots)
+        } else {
+            self.stage_stable_requests(stable.dots(), max_dots)
+                || self.stage_receipt_collection(stable.dots(), max_dots)
+                || self.is_collector() && self.stage_garbage(stable, max_dots)
+        };
         is_staged && matches!(self.finish_write(Vec::new(), now), Ok(Some(_)))
     }
 }
