@@ -15,7 +15,7 @@ fn cached(id: u128, now: u64, page: u16, ttl: u64) -> Doc<Pages> {
 }
 
 fn load<T: Wire, U: Wire>(doc: &Doc<T>) -> Doc<U> {
-    Doc::decode(&doc.encode().unwrap(), &Limits::default()).unwrap()
+    Doc::decode(&doc.encode().expect("it has bytes"), &Limits::default()).expect("the types fit")
 }
 
 #[test]

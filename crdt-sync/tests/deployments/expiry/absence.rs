@@ -9,7 +9,7 @@ use crdt_sync::sim::SimRng;
 use crdt_sync::{Config, Host, Node, Replicated};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::absence_model::{App, AppEntry, Edit, Key};
 use super::{DAY, ENTRIES_PER_LOGIN, Logins, TTL, entries, live_keys, log_in};
@@ -138,13 +138,11 @@ impl History {
     }
 
     async fn until(&mut self, what: &str, holds: impl Fn(&[Node<App>]) -> bool) {
-        for _ in 0..60 {
-            if holds(&self.pods) {
-                return;
-            }
+        let end = Instant::now() + Duration::from_secs(120);
+        while !holds(&self.pods) {
+            assert!(Instant::now() < end, "waited in vain until {what}");
             self.run(2, 0.0).await;
         }
-        panic!("waited in vain until {what}");
     }
 }
 
