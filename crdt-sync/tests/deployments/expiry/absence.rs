@@ -153,7 +153,7 @@ fn has_windows(pod: &Node<App>) -> bool {
 
 #[test]
 fn both_sides_free_keys_without_undoing_a_logout_or_a_replacement() {
-    seeds::play_all(&[0], |seed| {
+    seeds::play_all(&[3], |seed| {
         simulate(seed, async |network| History::new(seed, network).await.play().await)
     });
 }
