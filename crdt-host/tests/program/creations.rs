@@ -1,12 +1,13 @@
 //! The owner of a name decides its creation, whichever host gets the request.
 
 use std::collections::BTreeSet;
+use std::sync::Barrier;
 use std::thread;
 
 use serde_json::{Value, json};
 
 use crate::regions::cluster;
-use crate::{Dir, Host, header, run, token, until};
+use crate::{Dir, Host, expect, header, run, token, until};
 
 const CREATE: &str = "If-None-Match: *\r\n";
 
@@ -61,6 +62,24 @@ fn one_of_three_concurrent_creations_succeeds_and_a_deletion_frees_the_name() {
         assert_eq!(create(creator, &name, &session, &json!("again")).0, 200);
         assert_eq!(creator.get(&format!("/documents/{name}")), "again");
     }
+}
+
+#[test]
+fn the_loser_of_a_race_finds_the_document() {
+    let dir = Dir::new();
+    let host = Host::start(&dir.0, &["--commit", "gathered"]);
+    let start = Barrier::new(4);
+    let misses_document = |number: &usize| {
+        start.wait();
+        let (head, _) = host.exchange(&format!("PUT /documents/{number}"), CREATE, "1");
+        // A session token without a writer has seven characters.
+        header(&head, "crdt-session").is_none_or(|token| token.len() == 7)
+    };
+    let misses = thread::scope(|scope| {
+        let visitors = [(); 4].map(|()| scope.spawn(|| (0..100).filter(misses_document).count()));
+        visitors.map(|visitor| visitor.join().unwrap())
+    });
+    assert_eq!(misses, [0; 4]);
 }
 
 #[test]
@@ -134,6 +153,18 @@ fn only_the_creations_of_an_unreachable_owner_fail_and_write_nothing() {
     }
     assert!((2..9).contains(&rejected.len()), "{rejected:?}");
     until("lima is away", || create(&tokyo, &rejected[0], "", &json!(1)).1["members"] == json!(["lima"]));
+    let file = dir.join("rows.jsonl");
+    std::fs::write(&file, (0..9).map(|id| json!({"id": id}).to_string() + "\n").collect::<String>()).unwrap();
+    let output = expect(
+        &["import", &file, "--id", "id", "--prefix", "rows/", "--url", &tokyo.url()],
+        1,
+        "lima decides",
+    );
+    let created = tokyo.get("/documents?prefix=rows/").as_array().unwrap().len();
+    assert!(
+        output.contains(&format!("{created} created, 0 existing, 0 skipped, {} failed", 9 - created)),
+        "{output}"
+    );
     // The expiry time of a creation applies to no permanent document that its owner lacks.
     tokyo.change(&format!("PUT /documents/{}", rejected[1]), r#"{"by": "put"}"#);
     for name in &rejected {

@@ -187,11 +187,20 @@ fn unavailable(host: &Host, owner: &Owner, is_away: bool) -> Failure {
         ),
     };
     let text = format!("nothing was written: {cause}; try again, or use PUT or PATCH without If-None-Match");
-    let members = owner.needed_members().to_vec();
-    // A client gives up after `away`, but it should outlast a rolling restart.
-    let is_restart = members.iter().all(|member| host.has_stopped_within(member, RESTART_TIME));
-    let reason = if is_away && !is_restart { Reason::Away { members } } else { Reason::Busy };
-    Failure::new(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text), reason)
+    let reason =
+        if is_away { Reason::Away { members: owner.needed_members().to_vec() } } else { Reason::Busy };
+    expect_restart(host, Failure::new(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text), reason))
+}
+
+/// Turns `away` into `busy` while the absent members may be restarting. A client gives up after `away`, but its creation
+/// should outlast a rolling restart.
+pub(super) fn expect_restart(host: &Host, mut failure: Failure) -> Failure {
+    if let Reason::Away { members } = &failure.hints.reason
+        && members.iter().all(|member| host.has_stopped_within(member, RESTART_TIME))
+    {
+        failure.hints.reason = Reason::Busy;
+    }
+    failure
 }
 
 fn unknown_result(owner: &Owner) -> Problem {

@@ -17,8 +17,8 @@
 // - `expiry`: the parameter `expires`
 // - `unique`: the parameter `unique`
 // - `deletion`: the deletion of a whole document
-// - `apply`: applies a change, subject to its preconditions, its idempotency key and the rules
 // - `forward`: sends a creation to the owner of its name
+// - `apply`: applies a change, subject to its preconditions, its idempotency key and the rules
 // - `forwarded`: performs the creations that other hosts send
 
 pub(super) mod acknowledgement;
