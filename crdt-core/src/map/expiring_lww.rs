@@ -147,7 +147,7 @@ view_through!(
         }
 
         fn drop_expired_value(editor: &Self::Editor<'_>, (key, _): &Self::Entry, _dot: Dot) {
-            editor.inner.remove_just_after_winner(key.clone());
+            editor.inner.replace_winner_with_tombstone(key.clone());
         }
 
         fn contest(&self, dot: LocalDot, slot: u32) -> Option<LocalDot> {

@@ -119,3 +119,17 @@ fn a_nested_page_becomes_a_tombstone_that_beats_only_earlier_writes() {
     near.merge_from(&far);
     assert_eq!(keys(&near, 100), [0, 2]);
 }
+
+#[test]
+fn an_overwrite_from_a_slower_clock_survives_the_tombstone_of_its_page() {
+    // The writer of the tombstone has the id 7, and ids break ties.
+    for far_id in [1, 99] {
+        let mut near = Doc::<ExpiringLwwMap<u8, u16>>::new();
+        let _ = near.update(&mut writer(2, 10), |pages| pages.insert(1, 503, ms(5)));
+        let mut far = near.clone();
+        let _ = far.update(&mut writer(far_id, 0), |pages| pages.insert(1, 200, ms(900)));
+        collect_alone(&mut near);
+        near.merge_from(&far);
+        assert_eq!(near.at(time(100)).get(&1), Some(&200), "writer {far_id}");
+    }
+}
