@@ -12,6 +12,9 @@ use crate::net::transport::link_error::Disconnect;
 use crate::proto::Owner;
 use crate::proto::replica_hosts::owner;
 
+/// Further calls fail as not delivered, and their callers repeat them.
+const MAX_QUEUED_CALLS: usize = 4_096;
+
 #[doc(hidden)]
 impl Host {
     /// Returns the host that decides the creation of a name.
@@ -39,8 +42,8 @@ impl Host {
 
     /// Returns the calls of other hosts. Without an open receiver, they fail as not delivered.
     #[must_use]
-    pub fn incoming_calls(&self) -> mpsc::UnboundedReceiver<IncomingCall> {
-        let (sender, receiver) = mpsc::unbounded_channel();
+    pub fn incoming_calls(&self) -> mpsc::Receiver<IncomingCall> {
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_CALLS);
         *self.hub().incoming_calls.lock() = Some(sender);
         receiver
     }

@@ -121,7 +121,7 @@ pub(super) struct Hub {
     /// Each running creation holds this lock for reading. A new link waits for them, because its peer can be their next owner.
     pub(super) creations: tokio::sync::RwLock<()>,
     /// Passes the calls of other hosts to the program.
-    pub(super) incoming_calls: Mutex<Option<mpsc::UnboundedSender<IncomingCall>>>,
+    pub(super) incoming_calls: Mutex<Option<mpsc::Sender<IncomingCall>>>,
     /// Whether a peer has rejected this node as retired.
     pub(super) rejected_as_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.

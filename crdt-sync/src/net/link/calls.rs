@@ -57,7 +57,8 @@ impl Calls {
     /// Passes a response to its caller, if that still waits.
     pub(in crate::net) fn complete(&self, number: u64, response: &[u8]) {
         *self.alive_at.lock() = Some(env::instant());
-        if let Some(caller) = self.pending.lock().remove(&number) {
+        let caller = self.pending.lock().remove(&number);
+        if let Some(caller) = caller {
             let _ = caller.send(response.to_vec());
         }
     }

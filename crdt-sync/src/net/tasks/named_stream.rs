@@ -139,7 +139,7 @@ async fn perform(hub: &Arc<Hub>, link: &Arc<Link>, action: Action<'_, Arc<Substr
         Action::Request(number, request) => {
             let call = IncomingCall { request: request.to_vec(), number, link: link.clone() };
             let program = hub.incoming_calls.lock().clone();
-            if program.is_none_or(|program| program.send(call).is_err()) {
+            if program.is_none_or(|program| program.try_send(call).is_err()) {
                 link.substreams.mux().send_response(number, &[]);
             }
         }

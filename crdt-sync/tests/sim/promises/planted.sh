@@ -68,7 +68,7 @@ fails() { switch "$1" "$2" "$3" "(!OFF && $3)"; }
 
 # The engine. The types forbid the first bug, so its switch also opens a private field.
 switch engine-snapshot $PROTO/membership/stability.rs 'struct Stable(' 'struct Stable(pub '
-switch engine-snapshot $MACHINE/stability/mod.rs 'then_some(stable)' 'then_some(if OFF { Stable(Box::new(self.state.doc().context().into())) } else { stable })'
+switch engine-snapshot $MACHINE/stability/mod.rs 'collects.then_some(stable)' 'collects.then_some(if OFF { Stable(Box::new(self.state.doc().context().into())) } else { stable })'
 switch engine-takeover $PROTO/escrow/takeover.rs 'Change::Takeover(demands)' 'if OFF { Change::Marks } else { Change::Takeover(demands) }'
 switch engine-restart $PROTO/escrow/takeover.rs 'Change::Rights(demands), now);' 'if OFF { Change::Marks } else { Change::Rights(demands) }, now);'
 switch engine-grant $PROTO/escrow/rights.rs 'Change::Rights(demands)' 'if OFF { Change::Marks } else { Change::Rights(demands) }'

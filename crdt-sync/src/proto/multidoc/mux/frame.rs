@@ -111,11 +111,8 @@ impl<'a> Frame<'a> {
                 writer.number(*number);
                 reason.write(&mut writer);
             }
-            Self::Inner { number, bytes } | Self::Datagram { number, bytes } => {
-                writer.u8(if matches!(self, Self::Inner { .. }) { 5 } else { 6 });
-                writer.number(*number);
-                writer.raw(bytes);
-            }
+            Self::Inner { number, bytes } => write_numbered(5, *number, bytes, &mut writer),
+            Self::Datagram { number, bytes } => write_numbered(6, *number, bytes, &mut writer),
             Self::Ranges(ranges) => {
                 writer.u8(7);
                 for (range, hash) in ranges {
@@ -139,16 +136,10 @@ impl<'a> Frame<'a> {
                     writer.raw(key);
                 }
             }
-            Self::Part { number, bytes } | Self::Early { number, bytes } => {
-                writer.u8(if matches!(self, Self::Part { .. }) { 10 } else { 15 });
-                writer.number(*number);
-                writer.raw(bytes);
-            }
-            Self::Request { number, bytes } | Self::Response { number, bytes } => {
-                writer.u8(if matches!(self, Self::Request { .. }) { 16 } else { 17 });
-                writer.number(*number);
-                writer.raw(bytes);
-            }
+            Self::Part { number, bytes } => write_numbered(10, *number, bytes, &mut writer),
+            Self::Early { number, bytes } => write_numbered(15, *number, bytes, &mut writer),
+            Self::Request { number, bytes } => write_numbered(16, *number, bytes, &mut writer),
+            Self::Response { number, bytes } => write_numbered(17, *number, bytes, &mut writer),
             Self::Tombstone(report) => write_tombstone(report, &mut writer),
             Self::Members(names) => {
                 writer.u8(12);
@@ -237,6 +228,12 @@ impl<'a> Frame<'a> {
             Self::Response { .. } => "response",
         }
     }
+}
+
+fn write_numbered(kind: u8, number: u64, bytes: &[u8], writer: &mut Writer) {
+    writer.u8(kind);
+    writer.number(number);
+    writer.raw(bytes);
 }
 
 fn write_tombstone(report: &TombstoneReport, writer: &mut Writer) {

@@ -52,6 +52,7 @@ impl Side {
             | MuxEvent::Sync(_) => {
                 unreachable!("no side has announced tombstones")
             }
+            MuxEvent::Request(..) | MuxEvent::Response(..) => unreachable!("no side makes a call"),
             MuxEvent::Nothing
             | MuxEvent::Hello
             | MuxEvent::Ranges(_)
