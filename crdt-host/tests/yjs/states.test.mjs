@@ -69,7 +69,8 @@ const STATES = {
     prepare: ({ oslo, lima }) => oslo.cut().then(() => replaceStore(lima)),
     opens: /page\//,
     begin: ({ lima }) => becomes(() => lima.status("GET", "/ready"), 503),
-    confirms: /put|batch|post|page\/open/,
+    confirms: /post|page\/open/,
+    refuses: /put|batch/,
     end: ({ oslo }) => oslo.heal(),
   },
   refused: {
