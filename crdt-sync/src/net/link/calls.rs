@@ -1,29 +1,17 @@
 //! Calls between the programs of two linked hosts. The link carries their bytes without interpreting them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
 use super::connection::Link;
 use crate::net::env;
 
 /// A peer counts as alive for this many round trips after its last response.
 const ALIVE_ROUND_TRIPS: u32 = 4;
-
-/// The calls that this side of a link has made.
-#[derive(Default)]
-pub(in crate::net) struct Calls {
-    next_number: AtomicU64,
-    pending: Mutex<BTreeMap<u64, oneshot::Sender<Vec<u8>>>>,
-    alive_at: Mutex<Option<Instant>>,
-    /// Lets concurrent calls share one probe.
-    probing: tokio::sync::Mutex<()>,
-}
 
 /// The reason why a call has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,17 +38,6 @@ impl IncomingCall {
     pub fn respond(self, response: &[u8]) {
         self.link.substreams.mux().send_response(self.number, response);
         self.link.substreams.wake.notify_one();
-    }
-}
-
-impl Calls {
-    /// Passes a response to its caller, if that still waits.
-    pub(in crate::net) fn complete(&self, number: u64, response: &[u8]) {
-        *self.alive_at.lock() = Some(env::instant());
-        let caller = self.pending.lock().remove(&number);
-        if let Some(caller) = caller {
-            let _ = caller.send(response.to_vec());
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::calls::Calls;
+use super::open_calls::Calls;
 use super::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
