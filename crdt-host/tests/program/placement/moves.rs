@@ -60,7 +60,8 @@ fn a_document_stays_until_each_new_replica_host_has_stored_it() {
     let lima = cluster.start("lima", NEW, &[], &[]);
     assert_eq!(names(&lima, "eu/"), ["eu/expiring", "eu/kept", "eu/stock"]);
     let oslo = cluster.start("oslo", NEW, &[&lima], &[]);
-    wait_for_peers(&oslo, 1);
+    // The crash may have interrupted the join of oslo, which then cannot create a document without paris.
+    until("the link", || oslo.request("PUT /documents/eu/kept?copies=1", "2").0 == 200);
     assert_eq!([0; 4].map(|_| lima.request("POST /documents/eu/stock", SELL).0), [200, 200, 200, 409]);
 }
 
