@@ -59,6 +59,15 @@ fn sets_and_maps_iterate_and_compare() {
     let [both, two, three] = [0, 1, 2].map(|key| &all.sets[&key]);
     assert!(two.is_subset(both) && !both.is_subset(two) && both.is_superset(two));
     assert!(both.is_disjoint(three) && !both.is_disjoint(two));
+    let sorted = |elements: &mut dyn Iterator<Item = &u8>| {
+        let mut elements = Vec::from_iter(elements.copied());
+        elements.sort_unstable();
+        elements
+    };
+    assert_eq!([sorted(&mut both.intersection(two)), sorted(&mut both.difference(two))], [[2], [1]]);
+    assert_eq!([sorted(&mut two.union(both)), sorted(&mut two.union(three))], [[1, 2], [2, 3]]);
+    assert_eq!(sorted(&mut two.symmetric_difference(both)), [1]);
+    assert_eq!(sorted(&mut both.symmetric_difference(three)), [1, 2, 3]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub use rw::{RwSet, RwSetEditor};
 use alloc::boxed::Box;
 use core::hash::Hash;
 
-/// Implements `for element in &set`, and the comparisons of two sets.
+/// Implements `for element in &set`, and the comparisons and combinations of two sets.
 macro_rules! set_reads {
     ($($set:ident),+) => {$(
         impl<K: Hash + Eq> $set<K> {
@@ -31,6 +31,29 @@ macro_rules! set_reads {
             #[must_use]
             pub fn is_disjoint(&self, other: &Self) -> bool {
                 !self.iter().any(|element| other.contains(element))
+            }
+
+            /// Iterates over the elements that both sets have.
+            pub fn intersection<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a K> {
+                self.iter().filter(|element| other.contains(*element))
+            }
+
+            /// Iterates over the elements that either set has, each once.
+            pub fn union<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a K> {
+                self.iter().chain(other.difference(self))
+            }
+
+            /// Iterates over the elements of this set that `other` lacks.
+            ///
+            /// If the set is a whole document, write `(*doc).difference(&other)`. [`Doc::difference`](crate::Doc::difference)
+            /// returns a delta.
+            pub fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a K> {
+                self.iter().filter(|element| !other.contains(*element))
+            }
+
+            /// Iterates over the elements that only one of the sets has.
+            pub fn symmetric_difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a K> {
+                self.difference(other).chain(other.difference(self))
             }
         }
 
