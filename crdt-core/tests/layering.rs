@@ -29,6 +29,7 @@ const ROWS: &[&str] = &[
     "flag",
     "map",
     "set",
+    "indexable",
     "serialize",
     "editor_debug",
     "sequence",

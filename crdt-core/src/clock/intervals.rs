@@ -190,6 +190,14 @@ impl Intervals {
             && other.iter().fold(false, |grew, (first, last)| self.insert_range(first, last) | grew)
     }
 
+    /// Removes and returns the lowest run.
+    pub(crate) fn pop_first(&mut self) -> Option<(u64, u64)> {
+        let first = self.iter().next()?;
+        self.head = self.rest.as_mut().and_then(|rest| rest.pop_first()).unwrap_or_default();
+        self.rest.take_if(|rest| rest.is_empty());
+        Some(first)
+    }
+
     /// Returns the numbers of `self` that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {

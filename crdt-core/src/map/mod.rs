@@ -18,6 +18,8 @@ pub(crate) use expiring_lww::Timed;
 #[cfg(feature = "derive")]
 pub use expiring_lww::{ExpiringLwwMap, ExpiringLwwMapEditor};
 #[cfg(feature = "derive")]
+pub(crate) use live_keys::Deadlines;
+#[cfg(feature = "derive")]
 pub use live_keys::LiveKeys;
 pub use lww::{LwwMap, LwwMapEditor};
 pub use or::{OrMap, OrMapEditor};
@@ -75,7 +77,7 @@ macro_rules! range {
         impl<$($params)*> $map<K, V> {
             /// Returns the keys in a range and their values, in the order of the keys.
             ///
-            /// The map is not ordered, so this looks at every key.
+            /// The map is not ordered, so this looks at every key. A `Node` can keep an index instead.
             #[must_use]
             pub fn range<Q: Ord + ?Sized>(&self, range: impl RangeBounds<Q>) -> Vec<(&K, &V)>
             where

@@ -1,4 +1,4 @@
-//! The identity of a key's or an item's value, for an undo.
+//! The identity of a value within a view, for an undo or an index.
 
 use core::any::TypeId;
 
