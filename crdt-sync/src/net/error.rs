@@ -152,6 +152,11 @@ pub enum NodeError {
     /// The document was deleted, here or on another host. [`Host::open`](crate::Host::open) starts a new one.
     #[error("the document was deleted; open the same name again to create a new one")]
     Deleted,
+    /// The map for an [index](crate::Node::index) is neither the document nor a field of its derived structs.
+    #[error(
+        "cannot index a map that is not a field of the document; for a map inside a map, use one map with pairs as keys"
+    )]
+    NotAField,
 }
 
 /// Completes an error of the engine with a remedy that only a node has. Browser clients get the engine's text alone.

@@ -33,6 +33,7 @@
 // - `status`: the values that a node reports
 // - `error`: the errors of the public API
 // - `document`: one loaded document, and the table of all documents
+// - `reads`: indexes and snapshots of a document
 // - `link`: one connection, and the tables of all peers
 // - `hub`: the shared state of a host
 // - `tasks`: background tasks and asynchronous operations
@@ -45,6 +46,7 @@ mod env;
 mod error;
 mod hub;
 mod link;
+mod reads;
 mod replicated;
 mod runtime;
 #[cfg(feature = "sim")]
@@ -59,11 +61,14 @@ pub use api::bulk::UpdateEachError;
 pub use api::feed::{Feed, FeedEntry, FeedPage};
 pub use api::host::Host;
 pub use api::host_builder::HostBuilder;
+pub use api::index::{Index, Page, Query};
 pub use api::node::Node;
 pub use api::pass::{RestingCopy, SingleUse};
 pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
 pub use api::ready::ReadyError;
+pub use api::snapshot::Snapshots;
+pub use api::sort_keys::HasPrefix;
 pub use api::subscription::Subscription;
 pub use api::value_watch::ValueWatch;
 pub use api::watch::Watch;

@@ -23,6 +23,7 @@ mod moves;
 mod network;
 mod pod;
 mod readiness_rule;
+mod reads;
 mod ready;
 mod removals;
 mod replica_ids;

@@ -195,3 +195,26 @@ async fn a_watch_ends_with_the_shutdown_or_deletion_of_its_named_document() {
     assert!(host.delete("parts").await.unwrap());
     assert_eq!(next(&mut len).await, None);
 }
+
+#[tokio::test]
+async fn both_watches_are_streams_and_have_changed() {
+    use futures_util::StreamExt;
+
+    let node = alone().await;
+    let (mut len, mut watch) = (watch_len(&node), node.watch());
+    let added = node.watch().into_stream(|_, changes| changes.added().len());
+    let mut both = watch_len(&node).zip(added);
+    for count in 0..3 {
+        assert_eq!(timeout(LIMIT, both.next()).await, Ok(Some((count, count.min(1)))));
+        assert_eq!((len.changed().await, len.get(), watch.changed().await), (true, count, true));
+        let any = async {
+            tokio::select!(_ = both.next() => (), _ = len.changed() => (), _ = watch.changed() => ())
+        };
+        assert!(timeout(Duration::from_millis(5), any).await.is_err(), "nothing has changed");
+        add(&node, &count.to_string());
+    }
+    node.shutdown().await;
+    assert_eq!(timeout(LIMIT, both.collect()).await, Ok(vec![(3, 1)]));
+    assert_eq!([len.changed().await, len.changed().await], [true, false]);
+    assert_eq!([watch.changed().await, watch.changed().await], [true, false]);
+}

@@ -8,7 +8,11 @@
 //! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule
 //! - `watch`: the typed changes of a document
+//! - `job_task`: the task behind value watches and indexes
 //! - `value_watch`: watches of single values
+//! - `sort_keys`: the sort keys that have prefixes
+//! - `index`: ordered reads
+//! - `snapshot`: immutable copies
 //! - `host`: `Host`, many documents
 //! - `builder`: starts a node
 //! - `host_builder`: starts a host
@@ -40,6 +44,9 @@ pub(super) mod rules;
 pub(super) mod value_watch;
 pub(super) mod watch;
 
+pub(super) mod index;
+pub(super) mod snapshot;
+
 pub(super) mod admin;
 pub(super) mod bulk;
 #[cfg(doctest)]
@@ -56,6 +63,7 @@ mod exit;
 pub(super) mod feed;
 mod host_guard;
 mod host_internals;
+mod job_task;
 pub(super) mod keepers;
 mod node_internals;
 mod owners;
@@ -65,5 +73,6 @@ pub(super) mod placement;
 pub(super) mod prefixes;
 pub(super) mod presence;
 pub(super) mod retire;
+pub(super) mod sort_keys;
 pub(super) mod stream;
 pub(super) mod subscription;

@@ -44,6 +44,7 @@ use crate::proto::{Now, Token, Written};
 /// | start a node | [`builder`](Node::builder) |
 /// | wait until it has the cluster's data | [`wait_ready`](Node::wait_ready) |
 /// | read | [`read`](Node::read) |
+/// | list, rank or search a large map; export | [`index`](Node::index); [`snapshot`](Node::snapshot) |
 /// | write | [`update`](Node::update), or [`try_update`](Node::try_update) if the edit can fail |
 /// | react to changes | [`watch`](Node::watch) |
 /// | wait until a write is on other nodes, or on disk | [`replicated`](Node::replicated) or [`durable`](Node::durable), with the write's [`token`](Written::token) |
@@ -622,7 +623,7 @@ impl<T: Replicated> Node<T> {
     }
 
     /// Returns an error if the shutdown of the host or of this document has begun.
-    fn check_running(&self) -> Result<(), NodeError> {
+    pub(super) fn check_running(&self) -> Result<(), NodeError> {
         self.hub().check_running()?;
         self.loaded().check_open()
     }

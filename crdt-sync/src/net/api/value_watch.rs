@@ -1,49 +1,45 @@
-//! Watches of single values. One task per document computes all of them again after its changes and its deadlines.
+//! Watches of single values.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::{Context, Poll, ready};
 
 use crdt_core::Doc;
-use crdt_core::clock::Stamp;
+use futures_util::Stream;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until};
 
 use super::blocking::MAX_CLOSURE_TIME;
+use super::job_task::drop_quietly;
 use super::node::Node;
-use super::subscription::Subscription;
-use crate::net::document::held_locks::{HeldLock, LockMode};
-use crate::net::document::loaded::Loaded;
-use crate::net::document::node_task::node_task;
-use crate::net::document::reentrancy::ReentrancyGuard;
-use crate::net::document::registry::DocumentGuard;
-use crate::net::document::typed::Document;
-use crate::net::document::value_watches::Refresh;
-use crate::net::env;
+use crate::net::document::jobs::Job;
 use crate::net::error::NodeError;
-use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::net::tasks::shutdown;
 
-/// After a round of all closures, the task pauses for as long as it held the lock, within these limits. So a burst of
-/// writes costs few rounds, and slow closures leave time for writers.
-const MIN_PAUSE: Duration = Duration::from_millis(1);
-const MAX_PAUSE: Duration = Duration::from_millis(100);
-
-/// Follows one value that is computed from a document, from [`Node::watch_value`].
+/// Follows one value that is computed from a document, from [`Node::watch_value`] or [`Query::watch`](crate::index::Query::watch).
+/// It is also a [`Stream`] of the results of [`next`](ValueWatch::next).
 ///
 /// Clones share the closure, and each one gets the changes. The closure is freed after the last clone is dropped.
 ///
 /// A watch does not keep its node running. It does keep a named document open, as long as the host runs.
-#[derive(Clone)]
 pub struct ValueWatch<V> {
     values: watch::Receiver<V>,
     /// The last result of `next`.
     reported: Option<V>,
-    /// Declared after `values`, so that the woken task finds the channel closed.
-    _registration: Arc<Registration>,
+    /// The current wait of the stream. The mutex only makes the watch `Sync`.
+    waiting: Mutex<Option<Changed>>,
+    /// Declared after the receivers, so that the woken task finds the channel closed.
+    registration: Arc<Registration>,
+}
+
+/// Waits for a new value, and returns whether there is one.
+type Changed = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// The task's side of a watch, with the application's closure `F`.
+pub(super) struct Publisher<V, F> {
+    sender: watch::Sender<V>,
+    read: Arc<Mutex<Option<F>>>,
 }
 
 /// Ends a watch when its last clone is dropped.
@@ -51,28 +47,6 @@ struct Registration {
     /// The closure can own a handle of the node. The dropping thread frees it, because a task cannot wait for the shutdown.
     free_closure: Box<dyn Fn() + Send + Sync>,
     wake: Arc<Notify>,
-}
-
-/// The state of the task. It counts as a handle of the document, but does not keep the host running.
-struct Refresher<T: Replicated> {
-    hub: Arc<Hub>,
-    document: Arc<Document<T>>,
-    guard: DocumentGuard,
-    subscription: Subscription<T>,
-    /// Its drop would end the subscription.
-    _subscription_end: watch::Sender<()>,
-    wake: Arc<Notify>,
-    watches: Vec<Refresh<T>>,
-    /// Whether the task has ended by itself. The inbox then belongs to its successor.
-    has_finished: bool,
-}
-
-/// The time at which a round of all closures began.
-#[derive(Clone, Copy)]
-struct RoundStart {
-    wall: Stamp,
-    /// The node's first tick after it.
-    next_tick: Instant,
 }
 
 /// # Watching one value
@@ -109,7 +83,17 @@ impl<T: Replicated> Node<T> {
         &self,
         mut read: impl FnMut(&Doc<T>) -> V + Send + 'static,
     ) -> Result<ValueWatch<V>, NodeError> {
-        let (sender, mut values) = watch::channel(self.read(&mut read)?);
+        let (watch, publisher) = ValueWatch::new(self.read(&mut read)?, read, self.typed().jobs.wake());
+        // The next round finds any change since the first read.
+        self.add_job(Job::Value(Box::new(move |doc| publisher.publish(|read| read(doc)))));
+        Ok(watch)
+    }
+}
+
+impl<V> ValueWatch<V> {
+    /// Creates a watch with its first value. Its drop frees `read`, and wakes the document's task.
+    pub(super) fn new<F: Send + 'static>(first: V, read: F, wake: &Arc<Notify>) -> (Self, Publisher<V, F>) {
+        let (sender, mut values) = watch::channel(first);
         values.mark_changed();
         let read = Arc::new(Mutex::new(Some(read)));
         let shared = Arc::downgrade(&read);
@@ -117,37 +101,8 @@ impl<T: Replicated> Node<T> {
             let read = shared.upgrade().and_then(|read| read.try_lock_for(MAX_CLOSURE_TIME)?.take());
             drop_quietly(read);
         });
-        let wake = self.add_value_watch(Box::new(move |doc| {
-            if sender.is_closed() {
-                return false;
-            }
-            let Some(value) = read.lock().as_mut().map(|read| read(doc)) else { return false };
-            sender.send_if_modified(|current| {
-                let differs = *current != value;
-                if differs {
-                    *current = value;
-                }
-                differs
-            });
-            true
-        }));
-        Ok(ValueWatch {
-            values,
-            reported: None,
-            _registration: Arc::new(Registration { free_closure, wake }),
-        })
-    }
-
-    /// Passes a watch to the task, and returns the signal that wakes it. Its next round finds any change since the first read.
-    fn add_value_watch(&self, refresh: Refresh<T>) -> Arc<Notify> {
-        let (wake, needs_task) = self.typed().value_watches.add(refresh);
-        if needs_task {
-            // The task outlives the shutdown by one round, which publishes the last values.
-            self.hub().runtime.handle().spawn(node_task(Refresher::new(self, wake.clone()).run()));
-        }
-        // A named document gets the writes of peers at once only after it was offered to them.
-        self.hub().open_substreams_once(self.loaded());
-        wake
+        let registration = Arc::new(Registration { free_closure, wake: wake.clone() });
+        (Self { values, reported: None, waiting: Mutex::default(), registration }, Publisher { sender, read })
     }
 }
 
@@ -157,17 +112,19 @@ impl<V: Clone + PartialEq> ValueWatch<V> {
     ///
     /// Returns `None` after the last value, if the node was shut down or dropped, its document was deleted, or the
     /// closure has panicked.
-    #[doc(alias("changed", "recv"))]
+    #[doc(alias = "recv")]
     pub async fn next(&mut self) -> Option<V> {
         loop {
             self.values.changed().await.ok()?;
-            let value = self.values.borrow_and_update().clone();
-            // The value may have changed and then changed back.
-            if self.reported.as_ref() != Some(&value) {
-                self.reported = Some(value.clone());
+            if let Some(value) = self.take_new() {
                 return Some(value);
             }
         }
+    }
+
+    /// Works like [`next`](ValueWatch::next), but only returns whether there is a value. Read it with [`get`](ValueWatch::get).
+    pub async fn changed(&mut self) -> bool {
+        self.next().await.is_some()
     }
 
     /// Returns the latest computed value, without the document's lock. It follows a write a moment later, so use
@@ -176,6 +133,48 @@ impl<V: Clone + PartialEq> ValueWatch<V> {
     #[must_use]
     pub fn get(&self) -> V {
         self.values.borrow().clone()
+    }
+
+    /// Returns the latest value, unless it was reported last. It may have changed and then changed back.
+    fn take_new(&mut self) -> Option<V> {
+        let value = self.values.borrow_and_update().clone();
+        (self.reported.as_ref() != Some(&value)).then(|| self.reported.insert(value).clone())
+    }
+}
+
+impl<V: Clone + PartialEq + Send + Sync + 'static> Stream for ValueWatch<V> {
+    type Item = V;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<V>> {
+        let this = self.get_mut();
+        loop {
+            let changed = this.waiting.get_mut().get_or_insert_with(|| {
+                let mut values = this.values.clone();
+                Box::pin(async move { values.changed().await.is_ok() })
+            });
+            let has_value = ready!(changed.as_mut().poll(context));
+            *this.waiting.get_mut() = None;
+            if !has_value {
+                return Poll::Ready(None);
+            }
+            if let Some(value) = this.take_new() {
+                return Poll::Ready(Some(value));
+            }
+        }
+    }
+}
+
+// No value is ever pinned.
+impl<V> Unpin for ValueWatch<V> {}
+
+impl<V: Clone> Clone for ValueWatch<V> {
+    fn clone(&self) -> Self {
+        Self {
+            values: self.values.clone(),
+            reported: self.reported.clone(),
+            waiting: Mutex::default(),
+            registration: self.registration.clone(),
+        }
     }
 }
 
@@ -192,103 +191,24 @@ impl Drop for Registration {
     }
 }
 
-impl<T: Replicated> Refresher<T> {
-    fn new(node: &Node<T>, wake: Arc<Notify>) -> Self {
-        let guard = DocumentGuard::new(node.loaded().clone());
-        guard.acquire_handle();
-        let end = watch::Sender::default();
-        Self {
-            hub: node.hub().clone(),
-            document: node.typed().clone(),
-            guard,
-            subscription: Subscription::new(node.hub(), node.loaded(), end.subscribe()),
-            _subscription_end: end,
-            wake,
-            watches: Vec::new(),
-            has_finished: false,
+impl<V: PartialEq, F> Publisher<V, F> {
+    /// Computes the value with the closure, and publishes it if it has changed. Returns `false` if the watch was dropped.
+    pub(super) fn publish(&self, compute: impl FnOnce(&mut F) -> V) -> bool {
+        if self.is_closed() {
+            return false;
         }
-    }
-
-    async fn run(mut self) {
-        let mut is_shut_down = self.guard.is_shut_down.subscribe();
-        let mut last_round = RoundStart::now(&self.hub);
-        loop {
-            tokio::select! {
-                biased;
-                () = self.wake.notified() => {}
-                _ = self.subscription.changed() => {}
-                _ = is_shut_down.wait_for(|is_shut_down| *is_shut_down) => {}
-                () = until_expiry(&self.hub, &self.guard, last_round), if T::HAS_EXPIRY => {}
+        let Some(value) = self.read.lock().as_mut().map(compute) else { return false };
+        self.sender.send_if_modified(|current| {
+            let differs = *current != value;
+            if differs {
+                *current = value;
             }
-            if self.hub.shutdown.get().is_some() {
-                // A closure that waits for the dropping thread would hold the lock that the shutdown needs.
-                shutdown::drain(&self.hub).await;
-            }
-            // The order matters. A watch of a reopened document must not end with the earlier shutdown, and the last round
-            // must begin after the last change.
-            self.watches.extend(self.document.value_watches.take_added());
-            let has_ended =
-                self.subscription.has_ended() || *is_shut_down.borrow() || self.guard.is_deleted();
-            last_round = RoundStart::now(&self.hub);
-            let (held, ended) = self.refresh();
-            for watch in ended.into_iter().chain(self.watches.extract_if(.., |_| has_ended)) {
-                drop_quietly(watch);
-            }
-            if self.watches.is_empty() && self.document.value_watches.try_close() {
-                self.has_finished = true;
-                return;
-            }
-            sleep(held.clamp(MIN_PAUSE, MAX_PAUSE)).await;
-        }
+            differs
+        });
+        true
     }
 
-    /// Runs all closures. Returns how long it held the lock, and the watches that were dropped or have panicked.
-    fn refresh(&mut self) -> (Duration, Vec<Refresh<T>>) {
-        let _entered = ReentrancyGuard::enter(&self.guard);
-        let engine = self.guard.read_lock(&self.document.engine);
-        let _held = HeldLock::new(&self.document.engine, LockMode::Read);
-        let _running = self.guard.watch_closures.begin();
-        let locked_at = env::instant();
-        let has_ended = |refresh: &mut Refresh<T>| {
-            !catch_unwind(AssertUnwindSafe(|| refresh(engine.doc()))).unwrap_or(false)
-        };
-        let ended = self.watches.extract_if(.., has_ended).collect();
-        (locked_at.elapsed(), ended)
+    pub(super) fn is_closed(&self) -> bool {
+        self.sender.is_closed()
     }
-}
-
-impl<T: Replicated> Drop for Refresher<T> {
-    fn drop(&mut self) {
-        if !self.has_finished {
-            self.document.value_watches.close();
-        }
-        self.guard.release_handle();
-    }
-}
-
-impl RoundStart {
-    fn now(hub: &Hub) -> Self {
-        Self {
-            wall: Stamp::from_millis(env::wall_ms_of(&hub.name)),
-            next_tick: env::instant() + env::until_tick(hub.started),
-        }
-    }
-}
-
-/// Waits for the first tick at which a key may have expired since a round. The other ticks run no closure.
-async fn until_expiry(hub: &Hub, document: &Loaded, round: RoundStart) {
-    let mut tick = round.next_tick;
-    loop {
-        sleep_until(tick).await;
-        let now = RoundStart::now(hub);
-        if document.read(|engine| engine.may_have_expired(round.wall, now.wall)) {
-            return;
-        }
-        tick = now.next_tick;
-    }
-}
-
-/// Drops a closure without the document's lock. That runs the application's code too, which can call the node or panic.
-fn drop_quietly<F>(closure: F) {
-    let _ = catch_unwind(AssertUnwindSafe(|| drop(closure)));
 }

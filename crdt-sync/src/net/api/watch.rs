@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use crdt_core::{Changes, Doc};
+use futures_util::{Stream, StreamExt, stream};
 use parking_lot::RwLockWriteGuard;
 use tokio::sync::watch;
 
@@ -100,6 +101,24 @@ impl<T: Replicated> Watch<T> {
                 ended = self.is_shut_down.wait_for(|is_shut_down| *is_shut_down) => drop(ended.ok()?),
             }
         }
+    }
+
+    /// Works like [`next`](Watch::next), but discards the changes. Returns `false` after the node's end. The first call does not
+    /// wait, so `while watch.changed().await` also runs once for the current state.
+    pub async fn changed(&mut self) -> bool {
+        self.next(|_, _| ()).await.is_some()
+    }
+
+    /// Returns a [`Stream`] of the results of [`next`](Watch::next) with this closure.
+    pub fn into_stream<R, F>(self, on_change: F) -> impl Stream<Item = R> + Unpin + use<T, R, F>
+    where
+        F: FnMut(&Doc<T>, &Changes<T>) -> R,
+    {
+        let results = stream::unfold((self, on_change), |(mut watch, mut on_change)| async move {
+            let result = watch.next(&mut on_change).await?;
+            Some((result, (watch, on_change)))
+        });
+        Box::pin(results.fuse())
     }
 
     /// Works like [`next`](Watch::next) without waiting, for example once for each frame of a user interface. Returns `None` if

@@ -15,7 +15,7 @@
 //! - `dirty`: the documents with uncommitted changes
 //! - `tombstones`: deleted names, and uncommitted deletions
 //! - `reentrancy`: detection of calls from within a closure
-//! - `value_watches`: new watches of single values, on the way to their task
+//! - `jobs`: new value watches and indexes, on the way to their task
 //! - `typed`: a loaded document with its type
 //! - `summary`: type-dependent metadata of a stored document
 //! - `presence`: client presence in all documents
@@ -25,6 +25,7 @@ pub(super) mod access;
 pub(super) mod activity;
 pub(super) mod dirty;
 pub(super) mod held_locks;
+pub(super) mod jobs;
 pub(super) mod loaded;
 pub(super) mod lock_waits;
 pub(super) mod node_task;
@@ -38,6 +39,5 @@ pub(super) mod summary;
 pub(super) mod tombstones;
 pub(super) mod typed;
 pub(super) mod update_waiters;
-pub(super) mod value_watches;
 mod watch_closures;
 mod weight;

@@ -3,13 +3,13 @@
 use std::any::{Any, TypeId};
 use std::sync::Arc;
 
+use super::jobs::Jobs;
 use super::loaded::Loaded;
-use super::value_watches::ValueWatches;
 use crate::net::env;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::conflicts::{ConflictLog, inspect_batch};
-use crate::proto::document::Typed;
 use crate::proto::document::untyped::{UntypedBytes, UntypedStruct};
+use crate::proto::document::{Follower, Typed};
 use crate::proto::machine::Machine;
 use crate::proto::{Config, ConfigError, Now};
 
@@ -20,7 +20,7 @@ pub(in crate::net) struct Document<T: Replicated> {
     pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
     /// The most recent conflicts.
     pub(in crate::net) conflict_log: ConflictLog,
-    pub(in crate::net) value_watches: ValueWatches<T>,
+    pub(in crate::net) jobs: Jobs<T>,
 }
 
 /// A type-erased [`Document`]. Tasks use this trait to avoid monomorphization.
@@ -54,7 +54,12 @@ pub(in crate::net) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry,
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
         let conflict_log = ConflictLog::new(TypeId::of::<T>());
-        Arc::new(Self { loaded, engine, conflict_log, value_watches: ValueWatches::default() })
+        Arc::new(Self { loaded, engine, conflict_log, jobs: Jobs::default() })
+    }
+
+    /// Tells a follower of all entries, and of each merge until it is dropped.
+    pub(in crate::net) fn add_follower(&self, follower: Arc<dyn Follower<T>>) {
+        self.loaded.write_lock(&self.engine).add_follower(&follower);
     }
 }
 

@@ -147,6 +147,15 @@ impl<T: Wire> Machine<Typed<T>> {
         self.state.doc_mut().take_watched(watcher)
     }
 
+    /// Tells a follower of all entries, and from now on of each merge.
+    #[cfg(feature = "quic")]
+    pub(crate) fn add_follower(
+        &mut self,
+        follower: &std::sync::Arc<dyn crate::proto::document::Follower<T>>,
+    ) {
+        self.state.doc_mut().add_follower(follower);
+    }
+
     /// Lets the next edit drop the *leftovers* at the path of a new value: the hidden edits of a value that was
     /// removed.
     ///
