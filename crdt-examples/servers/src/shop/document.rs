@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use crdt_core::{Crdt, ExpiringMap, GCounter, LwwMap, LwwRegister, OrSet, PnCounter};
+use crdt_core::{Crdt, ExpiringMap, GCounter, LwwMap, LwwRegister, OrMap, OrSet, PnCounter};
 
 /// The limit of each map's live keys. Each node checks it alone, so concurrent writes can exceed it slightly.
 const MAX_KEYS: usize = 1_000;
@@ -14,7 +14,7 @@ pub(super) struct Shop {
     #[crdt(tag = 1)]
     pub(super) banner: LwwRegister<String>,
     #[crdt(tag = 2)]
-    prices: LwwMap<String, u32>,
+    pub(super) prices: LwwMap<String, u32>,
     /// The items that nobody has bought at their current price.
     #[crdt(tag = 3)]
     unsold: OrSet<String>,
@@ -29,6 +29,9 @@ pub(super) struct Shop {
     #[crdt(tag = 7)]
     #[serde(serialize_with = "ExpiringMap::serialize_live")]
     coupons: ExpiringMap<String, LwwRegister<u32>>,
+    /// The sold units of each item.
+    #[crdt(tag = 8)]
+    pub(super) sales: OrMap<String, GCounter>,
 }
 
 // An update receives the editor, so rules are its methods. Their checks and changes are atomic on one node.
@@ -42,6 +45,7 @@ impl ShopEditor<'_> {
 
     pub(super) fn remove_item(&self, item: &str) -> bool {
         self.unsold.remove(item);
+        self.sales.remove(item);
         self.prices.remove(item)
     }
 
@@ -54,6 +58,7 @@ impl ShopEditor<'_> {
             cents = cents.saturating_sub(discount.context("unknown or expired coupon")?);
         }
         self.unsold.remove(item);
+        self.sales.entry(item).add(1);
         self.stock.sub(1);
         self.revenue.add(cents.into());
         Ok(cents)

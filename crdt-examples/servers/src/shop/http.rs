@@ -13,11 +13,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use crdt_sync::{Node, NodeError, Token, TryError, ValueWatch, WaitError, Written};
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::catalogue::Catalogue;
 use super::document::{Shop, ShopEditor};
 
 const MAX_BODY_BYTES: usize = 1024;
@@ -30,6 +31,7 @@ const DELETE_COOKIE: HeaderValue = HeaderValue::from_static("shop_token=; Path=/
 #[derive(Clone)]
 pub(super) struct App {
     pub(super) node: Node<Shop>,
+    pub(super) catalogue: Catalogue,
     /// Unlike the node's readiness, this stays true while the load balancer reacts to a shutdown.
     pub(super) has_joined: Arc<AtomicBool>,
     /// Each event stream reads a clone, so all of them share one closure.
@@ -48,7 +50,10 @@ type Reply = Result<Response, (StatusCode, String)>;
 
 pub(super) fn router(app: App, metrics: PrometheusHandle) -> Router {
     Router::new()
-        .route("/shop", get(show))
+        .route("/shop", get(export))
+        .route("/catalogue", get(list_items))
+        .route("/catalogue/after/{item}", get(list_items))
+        .route("/best-sellers", get(list_best_sellers))
         .route("/banner", put(set_banner).get(follow_banner))
         .route("/items/{item}", put(set_price).delete(remove_item))
         .route("/items/{item}/sales", post(sell))
@@ -63,9 +68,17 @@ pub(super) fn router(app: App, metrics: PrometheusHandle) -> Router {
         .with_state(app)
 }
 
-async fn show(State(app): State<App>) -> Reply {
-    // `&**shop` is the value. The document itself would serialise as the bytes of its state.
-    app.node.read(|shop| Json(&**shop).into_response()).map_err(failure)
+async fn export(State(app): State<App>) -> Reply {
+    app.catalogue.export(|shop| Json(shop).into_response()).await.map_err(failure)
+}
+
+async fn list_items(State(app): State<App>, after: Option<Path<String>>) -> Reply {
+    let page = app.catalogue.page(after.map(|Path(item)| item)).map_err(failure)?;
+    Ok(Json(page).into_response())
+}
+
+async fn list_best_sellers(State(app): State<App>) -> Reply {
+    Ok(Json(app.catalogue.best_sellers().map_err(failure)?).into_response())
 }
 
 async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
@@ -78,10 +91,7 @@ async fn set_banner(State(app): State<App>, Json(text): Json<String>) -> Reply {
 
 /// Sends the banner and its changes as server-sent events. The stream ends with the server, or it would delay a shutdown.
 async fn follow_banner(State(mut app): State<App>) -> impl IntoResponse {
-    let events = stream::unfold(app.banner, async |mut banner| {
-        let event = Event::default().json_data(banner.next().await?);
-        Some((event, banner))
-    });
+    let events = app.banner.map(|banner| Event::default().json_data(banner));
     let events = events.take_until(async move { app.serving.changed().await });
     Sse::new(events).keep_alive(KeepAlive::default())
 }

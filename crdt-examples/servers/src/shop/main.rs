@@ -5,6 +5,7 @@
 
 mod admin;
 mod backups;
+mod catalogue;
 mod document;
 mod http;
 mod settings;
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use self::catalogue::Catalogue;
 use self::document::Shop;
 use self::http::App;
 use self::settings::var;
@@ -55,8 +57,10 @@ async fn main() -> Result<()> {
         admin::spawn(node.clone(), port).await?;
     }
     let banner = node.watch_value(|shop| shop.banner.get().cloned())?;
+    let catalogue = Catalogue::new(&node)?;
     let (drain, mut serving) = watch::channel(());
-    let app = App { node: node.clone(), has_joined: Arc::default(), banner, serving: serving.clone() };
+    let app =
+        App { node: node.clone(), catalogue, has_joined: Arc::default(), banner, serving: serving.clone() };
     let server = axum::serve(listener, http::router(app.clone(), metrics));
     let server = server.with_graceful_shutdown(async move { _ = serving.changed().await });
     let server = tokio::spawn(server.into_future());

@@ -96,6 +96,24 @@ fn a_full_shop_accepts_changes_but_no_new_keys() {
 }
 
 #[test]
+fn the_catalogue_has_pages_and_best_sellers() {
+    let pod = start(&[]);
+    let items = Vec::from_iter((0..51).map(|cents| (format!("item{cents:02}"), cents)));
+    for (item, cents) in items.iter().rev() {
+        pod.send(&format!("PUT /items/{item}"), b"", &cents.to_string()).json();
+    }
+    assert_eq!(pod.get("/catalogue").json(), json!({ "items": items[..50], "next": "item49" }));
+    assert_eq!(pod.get("/catalogue/after/item49").json(), json!({ "items": items[50..], "next": null }));
+
+    pod.send("POST /stock", b"", "9").json();
+    for item in ["item07", "item30", "item02", "item30", "item09"] {
+        pod.send(&format!("POST /items/{item}/sales"), b"", "null").json();
+    }
+    pod.send("DELETE /items/item09", b"", "").json();
+    assert_eq!(pod.get("/best-sellers").json(), json!([["item30", 2], ["item02", 1], ["item07", 1]]));
+}
+
+#[test]
 fn a_bad_cookie_is_deleted_and_a_good_one_is_kept() {
     let pod = start(&[]);
     let bad: [&[u8]; 4] = [b"shop_token=", b"shop_token=v2.x", b"shop_token=v1", b"a=\xff; shop_token=v1.%"];

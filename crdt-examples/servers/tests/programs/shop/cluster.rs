@@ -16,6 +16,7 @@ struct Client {
     rounds: u32,
     prices: BTreeMap<String, u32>,
     unsold: BTreeSet<String>,
+    sales: BTreeMap<String, u32>,
     stock: i32,
     revenue: u32,
 }
@@ -45,12 +46,14 @@ impl Client {
         assert_eq!(write(self, &format!("POST /items/{item}/sales"), json!("valid")), cents - 30);
         write(self, &format!("PUT /items/{other}"), json!(1));
         write(self, "PUT /banner", json!(format!("round {}", self.rounds)));
+        *self.sales.entry(item.clone()).or_default() += 2;
         self.unsold.remove(&item);
         self.unsold.insert(other.clone());
         self.prices.extend([(item, cents), (other.clone(), 1)]);
         if self.rounds.is_multiple_of(4) {
             write(self, &format!("DELETE /items/{other}"), Value::Null);
             self.unsold.remove(&other);
+            self.sales.remove(&other);
             self.prices.remove(&other);
         }
         self.stock += 5;
@@ -62,6 +65,7 @@ impl Client {
             "banner": format!("round {}", self.rounds),
             "prices": self.prices,
             "unsold": self.unsold,
+            "sales": self.sales,
             "stock": self.stock,
             "revenue": self.revenue,
             "coupons": { "valid": 30 },

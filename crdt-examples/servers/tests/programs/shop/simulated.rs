@@ -4,6 +4,8 @@
 
 #[path = "../../../src/shop/backups.rs"]
 mod backups;
+#[path = "../../../src/shop/catalogue.rs"]
+mod catalogue;
 #[path = "../../../src/shop/document.rs"]
 mod document;
 #[path = "../../../src/shop/http.rs"]
