@@ -9,6 +9,7 @@ mod copies;
 mod derive;
 mod editing;
 mod editor_costs;
+mod editor_loops;
 mod files;
 mod forks;
 mod formats;

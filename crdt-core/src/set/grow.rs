@@ -98,7 +98,7 @@ pub struct GSetEditor<'a, K> {
     inner: OrSetEditor<'a, K>,
 }
 
-impl<K: Hash + Eq> GSetEditor<'_, K> {
+impl<'a, K: Hash + Eq> GSetEditor<'a, K> {
     /// Inserts the element. Returns whether it is new.
     pub fn insert(&self, element: K) -> bool {
         let is_new = !self.inner.contains(&element);
@@ -116,11 +116,11 @@ impl<K: Hash + Eq> GSetEditor<'_, K> {
     }
 
     /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.
-    pub fn iter(&self) -> impl Iterator<Item = K> + use<K>
+    pub fn iter(&self) -> impl Iterator<Item = K> + use<'a, K>
     where
         K: Clone,
     {
-        self.to_vec().into_iter()
+        self.inner.iter()
     }
 
     /// Copies the elements, including the changes of this update.
@@ -141,8 +141,7 @@ impl<K: Hash + Eq> GSetEditor<'_, K> {
         self.inner.contains(element)
     }
 
-    /// Returns the number of elements, including the changes of this update. After the first change, it can look
-    /// at each element.
+    /// Returns the number of elements, including the changes of this update.
     #[must_use]
     pub fn len(&self) -> usize {
         self.inner.len()

@@ -99,7 +99,7 @@ pub struct RwSetEditor<'a, K> {
     inner: OrMapEditor<'a, K, DwFlag>,
 }
 
-impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
+impl<'a, K: Hash + Eq + Clone + 'static> RwSetEditor<'a, K> {
     /// Inserts the element. This replaces all removals that this replica has seen.
     pub fn insert(&self, element: K) {
         self.inner.entry(&element).enable();
@@ -134,8 +134,8 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
     }
 
     /// Iterates over copies of the elements, with the changes so far. You can edit the set during the loop.
-    pub fn iter(&self) -> impl Iterator<Item = K> + use<K> {
-        self.to_vec().into_iter()
+    pub fn iter(&self) -> impl Iterator<Item = K> + use<'a, K> {
+        self.inner.present_keys().cloned()
     }
 
     /// Copies the elements, including the changes of this update. The set can be edited during a loop over
@@ -168,8 +168,7 @@ impl<K: Hash + Eq + Clone + 'static> RwSetEditor<'_, K> {
         }
     }
 
-    /// Returns the number of elements, including the changes of this update. After the first change, it can look
-    /// at each element.
+    /// Returns the number of elements, including the changes of this update.
     #[must_use]
     pub fn len(&self) -> usize {
         self.inner.len()

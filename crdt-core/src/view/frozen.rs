@@ -4,7 +4,7 @@ use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
-use core::cell::{Cell, OnceCell};
+use core::cell::{Cell, OnceCell, RefCell};
 use core::fmt;
 use core::hash::{BuildHasher, Hash};
 
@@ -31,6 +31,8 @@ struct Trie<K, V> {
     hasher: RandomState,
     root: OnceCell<Box<Node<K, V>>>,
     len: Cell<usize>,
+    /// The hash of each key, by insertion index. It is empty until [`Frozen::key_at`] needs it.
+    hashes: RefCell<Vec<u64>>,
 }
 
 struct Node<K, V> {
@@ -80,9 +82,30 @@ impl<K: Hash + Eq, V: Default> Frozen<K, V> {
         let node = others.cell(key).get_or_init(|| {
             let key = key.to_owned();
             let index = others.len.replace(others.len.get() + 1);
+            if !cfg!(crdt_guest) && !others.hashes.borrow().is_empty() {
+                others.hashes.borrow_mut().push(others.hasher.hash_one(&key));
+            }
             Box::new(Node::new(key, index))
         });
         &node.value
+    }
+
+    /// Returns the key at this index in the order of insertion. The first call visits all keys.
+    pub(crate) fn key_at(&self, index: usize) -> Option<&K> {
+        let Some(index) = index.checked_sub(1) else { return self.key.get() };
+        let others = self.others.get()?;
+        let mut hashes = others.hashes.borrow_mut();
+        if hashes.is_empty() {
+            self.for_each(|key, _| hashes.push(others.hasher.hash_one(key)));
+        }
+        // The list begins with the inline key.
+        let mut hash = *hashes.get(index + 1)?;
+        let mut node = others.root.get()?;
+        while node.index != index {
+            node = node.children[(hash & 3) as usize].get()?;
+            hash = hash.rotate_right(2);
+        }
+        Some(&node.key)
     }
 }
 
@@ -129,7 +152,12 @@ impl<K, V> Trie<K, V> {
 
 impl<K, V> Default for Trie<K, V> {
     fn default() -> Self {
-        Self { hasher: RandomState::default(), root: OnceCell::new(), len: Cell::new(0) }
+        Self {
+            hasher: RandomState::default(),
+            root: OnceCell::new(),
+            len: Cell::new(0),
+            hashes: RefCell::default(),
+        }
     }
 }
 

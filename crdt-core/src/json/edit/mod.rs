@@ -144,7 +144,8 @@ impl<'a> JsonEditor<'a> {
     #[doc(hidden)]
     #[must_use]
     pub fn observed_value(&self, observed: &Observed) -> Value {
-        JsonEditor::new(self.base, &JsonScratch::default(), &self.tx.observing(observed.dots())).value()
+        self.tx
+            .observing(observed.dots(), |tx| JsonEditor::new(self.base, &JsonScratch::default(), tx).value())
     }
 
     /// Returns the kind of the visible value, or `None` if there is no value.

@@ -228,11 +228,17 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
 
     fn keys_with(&self, is_wanted: impl Fn(Stamp) -> bool) -> Vec<K> {
         let mut keys = Vec::new();
-        self.records.for_each_stored_key(|key| {
+        let visit = |key: &K| {
             if self.deadline(key).is_some_and(&is_wanted) {
                 keys.push(key.clone());
             }
-        });
+        };
+        // Only a value with nothing but fields of a newer build has a deadline, and is absent among the records.
+        if self.records.has_unknown_entries() {
+            self.records.for_each_stored_key(visit);
+        } else {
+            self.records.present_keys().for_each(visit);
+        }
         keys
     }
 }

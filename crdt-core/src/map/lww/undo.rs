@@ -36,7 +36,8 @@ impl<K: Hash + Eq, V> LwwMapEditor<'_, K, V> {
                 if key_state.admits(Some(stamped.stamp), latest_remaining) {
                     let dot = self.tx.mint();
                     change.remap(self.tx, old.dot, dot.seq());
-                    self.scratch.borrow_mut().add_winner(key.clone(), Write { dot, stamped });
+                    let slot = self.scratch.borrow_mut().add_winner(key.clone(), Write { dot, stamped });
+                    self.listing.add(dot, slot);
                 }
             }
         }

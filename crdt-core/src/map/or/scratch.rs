@@ -3,12 +3,14 @@
 //! Each key with an editor keeps its scratch until the edit ends. That is too dear for `retain`, which visits all keys and
 //! changes few. So a *visit* has a temporary scratch, which the map adopts only if it turns out to be needed.
 
+use alloc::boxed::Box;
 use alloc::rc::Rc;
 use core::cell::{Cell, OnceCell};
 use core::fmt;
 use core::hash::Hash;
 
-use crate::view::{Frozen, LocalDot};
+use super::presence::Tracker;
+use crate::view::{Frozen, HandleId, LocalDot};
 
 pub(super) type Scratches<K, S> = Frozen<K, KeyScratch<S>>;
 
@@ -16,6 +18,7 @@ pub(super) type Scratches<K, S> = Frozen<K, KeyScratch<S>>;
 pub struct OrMapScratch<K, S> {
     keys: Scratches<K, S>,
     visit: Cell<Option<Visit<K, S>>>,
+    pub(super) tracker: OnceCell<Box<Tracker>>,
 }
 
 /// The scratch of the value under one key.
@@ -26,6 +29,8 @@ pub(super) struct KeyScratch<S> {
     adopted: OnceCell<Rc<S>>,
     /// The dot of the key's new tombstone, if the edit has removed its record.
     pub(super) tombstone: Cell<Option<LocalDot>>,
+    /// The handle that records the changes of the key, if it has its own.
+    pub(super) handle: Cell<Option<HandleId>>,
 }
 
 /// The visit of a stored key that has no scratch in the map.
@@ -49,7 +54,7 @@ impl<S> KeyScratch<S> {
 
 impl<K, S: Default> Default for OrMapScratch<K, S> {
     fn default() -> Self {
-        Self { keys: Frozen::default(), visit: Cell::new(None) }
+        Self { keys: Frozen::default(), visit: Cell::new(None), tracker: OnceCell::new() }
     }
 }
 

@@ -1,0 +1,257 @@
+//! Long loops of reads and writes in one update: their work, and their results compared with a plain set.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use crdt_core::view::Reset;
+use crdt_core::{Crdt, Doc, ExpiringMap, GCounter, GSet, LwwMap, OrMap, OrSet, RwSet};
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use crate::size::cases;
+use crate::support::replica;
+
+thread_local! {
+    static KEY_CALLS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Counts its hashes and clones.
+#[derive(Debug, PartialEq, Eq)]
+struct Key(u32);
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        KEY_CALLS.set(KEY_CALLS.get() + 1);
+        self.0.hash(state);
+    }
+}
+
+impl Clone for Key {
+    fn clone(&self) -> Self {
+        KEY_CALLS.set(KEY_CALLS.get() + 1);
+        Self(self.0)
+    }
+}
+
+/// The calls that sets and maps have in common.
+trait Collection: Reset {
+    fn insert(editor: &Self::Editor<'_>, key: u32);
+    fn remove(editor: &Self::Editor<'_>, key: u32);
+    fn len(editor: &Self::Editor<'_>) -> usize;
+    fn iter<'a>(editor: &'a Self::Editor<'_>) -> Box<dyn Iterator<Item = u32> + 'a>;
+}
+
+macro_rules! collection {
+    ($type:ty, |$editor:ident, $key:ident| $insert:expr, $item:pat) => {
+        impl Collection for $type {
+            fn insert($editor: &Self::Editor<'_>, $key: u32) {
+                $insert;
+            }
+
+            fn remove(editor: &Self::Editor<'_>, key: u32) {
+                editor.remove(&Key(key));
+            }
+
+            fn len(editor: &Self::Editor<'_>) -> usize {
+                editor.len()
+            }
+
+            fn iter<'a>(editor: &'a Self::Editor<'_>) -> Box<dyn Iterator<Item = u32> + 'a> {
+                Box::new(editor.iter().map(|$item| $key))
+            }
+        }
+    };
+}
+
+collection!(OrSet<Key>, |set, key| set.insert(Key(key)), Key(key));
+collection!(RwSet<Key>, |set, key| set.insert(Key(key)), Key(key));
+collection!(LwwMap<Key, ()>, |map, key| map.insert(Key(key), ()), (Key(key), ()));
+collection!(OrMap<Key, GCounter>, |map, key| map.entry(&Key(key)).add(1), (Key(key), _));
+
+/// At linear cost, ten times the size takes ten times the calls.
+fn assert_linear_key_calls(name: &str, work: impl Fn(u32)) {
+    let [small, large] = [100, 1_000].map(|size| {
+        KEY_CALLS.set(0);
+        work(size);
+        KEY_CALLS.get()
+    });
+    assert!(large < 20 * small, "{name}: {small} calls for 100 keys, and {large} for 1,000");
+}
+
+/// Takes the first key and adds a new one, until the stored keys and twice as many new ones are gone.
+fn work_off_queue<T: Collection>(size: u32, is_observed: bool) {
+    let mut doc = Doc::<T>::new();
+    let _ = doc.update(&mut replica(1), |all| (0..size).for_each(|key| T::insert(&all, key)));
+    let observed = is_observed.then(|| doc.observe());
+    let staged = doc.stage_with(&mut replica(2), observed.as_ref(), |all| {
+        let mut new_keys = size..3 * size;
+        let mut len = size as usize;
+        // The iterator lives until the end of each round.
+        while let Some(first) = T::iter(&all).next() {
+            T::remove(&all, first);
+            len -= 1;
+            if let Some(key) = new_keys.next() {
+                T::insert(&all, key);
+                len += 1;
+            }
+            assert_eq!((T::len(&all), T::reads_empty(&all)), (len, len == 0));
+        }
+        Ok::<_, ()>(len)
+    });
+    assert_eq!(staged.map(|(len, _)| len), Ok(0));
+}
+
+#[test]
+fn a_queue_in_one_update_takes_linear_work() {
+    for is_observed in [false, true] {
+        assert_linear_key_calls("OrSet", |size| work_off_queue::<OrSet<Key>>(size, is_observed));
+        assert_linear_key_calls("RwSet", |size| work_off_queue::<RwSet<Key>>(size, is_observed));
+        assert_linear_key_calls("LwwMap", |size| work_off_queue::<LwwMap<Key, ()>>(size, is_observed));
+        assert_linear_key_calls("OrMap", |size| work_off_queue::<OrMap<Key, GCounter>>(size, is_observed));
+    }
+}
+
+#[derive(Crdt)]
+struct Gateway {
+    seen: GSet<Key>,
+    logins: ExpiringMap<Key, GCounter>,
+    tenants: OrMap<u8, OrMap<Key, GCounter>>,
+}
+
+#[test]
+fn reads_do_not_visit_the_earlier_writes_of_their_update_again() {
+    assert_linear_key_calls("gateway", |size| {
+        let _ = Doc::<Gateway>::new().update(&mut replica(1), |gateway| {
+            for key in 0..size {
+                gateway.seen.insert(Key(key));
+                assert!(gateway.seen.iter().next().is_some());
+
+                gateway.logins.insert(Key(key), Duration::from_secs(60)).add(1);
+                assert_eq!(gateway.logins.keys(), [Key(key)]);
+                gateway.logins.remove(&Key(key));
+
+                gateway.tenants.entry(&0).entry(&Key(key)).add(1);
+                assert_eq!(gateway.tenants.entry(&0).keys(), [Key(key)]);
+                gateway.tenants.entry(&0).remove(&Key(key));
+                assert!(!gateway.tenants.contains_key(&0));
+            }
+        });
+    });
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Insert(u32, u32),
+    Remove(u32, u32),
+    Reset,
+    /// Begins an iterator, and takes this many keys at once. The others follow at the end of the update.
+    Iterate(usize),
+}
+
+const KEYS: u32 = 90;
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let step = prop_oneof![
+        8 => (0..KEYS, 1..20u32).prop_map(|(first, count)| Step::Insert(first, count)),
+        8 => (0..KEYS, 1..40u32).prop_map(|(first, count)| Step::Remove(first, count)),
+        1 => Just(Step::Reset),
+        8 => (0..30usize).prop_map(Step::Iterate),
+    ];
+    vec(step, 0..30)
+}
+
+/// An iterator of an `LwwMap` omits the keys that have no value by the time it reaches them.
+fn check_steps<T: Collection>(steps: &[Step], is_observed: bool, omits_removed: bool) {
+    let mut doc = Doc::<T>::new();
+    let _ = doc.update(&mut replica(1), |all| (0..60).for_each(|key| T::insert(&all, key)));
+    let _ = doc.update(&mut replica(1), |all| (10..25).for_each(|key| T::remove(&all, key)));
+    let mut model: BTreeSet<u32> = (0..10).chain(25..60).collect();
+    let observed = is_observed.then(|| doc.observe());
+    if is_observed {
+        let _ = doc.update(&mut replica(3), |all| (60..70).for_each(|key| T::insert(&all, key)));
+    }
+    let _ = doc.stage_with(&mut replica(2), observed.as_ref(), |all| {
+        let mut running = Vec::new();
+        for step in steps {
+            match *step {
+                Step::Insert(first, count) => {
+                    (first..first + count).for_each(|key| T::insert(&all, key));
+                    model.extend(first..first + count);
+                }
+                Step::Remove(first, count) => {
+                    (first..first + count).for_each(|key| T::remove(&all, key));
+                    model.retain(|key| !(first..first + count).contains(key));
+                }
+                Step::Reset => {
+                    T::reset(&all);
+                    model.clear();
+                }
+                Step::Iterate(count) => {
+                    let mut keys = T::iter(&all);
+                    running.push((Vec::from_iter(keys.by_ref().take(count)), keys, model.clone()));
+                }
+            }
+            assert_eq!((T::len(&all), T::reads_empty(&all)), (model.len(), model.is_empty()));
+        }
+        for (mut keys, rest, mut expected) in running {
+            expected.retain(|key| !omits_removed || keys.contains(key) || model.contains(key));
+            keys.extend(rest);
+            keys.sort_unstable();
+            assert_eq!(keys, Vec::from_iter(expected));
+        }
+        Ok::<_, ()>(())
+    });
+}
+
+/// Toggles items through editors that were created earlier, partly inside `retain`, so that no map sees a call.
+fn check_kept_editors(toggles: &[(u8, u8)]) {
+    let mut doc = Doc::<OrMap<u8, OrMap<u8, OrSet<()>>>>::new();
+    let _ =
+        doc.update(&mut replica(1), |all| (0..20).for_each(|outer| all.entry(&outer).entry(&0).insert(())));
+    let mut model: BTreeSet<(u8, u8)> = (0..20).map(|outer| (outer, 0)).collect();
+    let _ = doc.update(&mut replica(2), |all| {
+        all.retain(|outer, map| {
+            for inner in 1..=12 {
+                map.entry(&inner).insert(());
+                map.remove(&inner);
+            }
+            outer % 2 == 0
+        });
+        model.retain(|(outer, _)| outer % 2 == 0);
+        let paths = (0..40).flat_map(|outer| (0..40).map(move |inner| (outer, inner)));
+        let editors = BTreeMap::from_iter(paths.map(|path| (path, all.entry(&path.0).entry(&path.1))));
+        for path in toggles {
+            if model.remove(path) {
+                editors[path].clear();
+            } else {
+                model.insert(*path);
+                editors[path].insert(());
+            }
+            let outer_keys = BTreeSet::from_iter(model.iter().map(|(outer, _)| *outer));
+            assert_eq!(all.len(), outer_keys.len());
+            assert_eq!(BTreeSet::from_iter(all.keys()), outer_keys);
+            assert_eq!(all.entry(&path.0).len(), model.range((path.0, 0)..(path.0 + 1, 0)).count());
+        }
+    });
+}
+
+proptest! {
+    #![proptest_config(cases(100))]
+
+    #[test]
+    fn an_iterator_shows_the_keys_of_its_start_whatever_follows(steps in steps(), is_observed: bool) {
+        check_steps::<OrSet<Key>>(&steps, is_observed, false);
+        check_steps::<RwSet<Key>>(&steps, is_observed, false);
+        check_steps::<LwwMap<Key, ()>>(&steps, is_observed, true);
+        check_steps::<OrMap<Key, GCounter>>(&steps, is_observed, false);
+    }
+
+    #[test]
+    fn a_map_notices_writes_through_the_editors_that_a_program_has_kept(
+        toggles in vec((0..40u8, prop::sample::select(vec![0u8, 10, 39])), 0..60),
+    ) {
+        check_kept_editors(&toggles);
+    }
+}
