@@ -80,6 +80,17 @@ fn a_nested_lookup_visits_neither_keys_nor_tombstones() {
 }
 
 #[test]
+fn no_removal_from_a_large_set_copies_the_remaining_elements() {
+    let mut me = replica(1);
+    let mut doc = Doc::<OrSet<Key>>::new();
+    let _ = doc.update(&mut me, |set| set.extend((0..12_000).map(Key)));
+    for key in 0..12_000 {
+        let (_, clones) = count_key_calls(|| _ = doc.update(&mut me, |set| set.remove(&Key(key))));
+        assert!(clones <= 2_048, "{clones} copies");
+    }
+}
+
+#[test]
 fn retain_borrows_the_stored_keys_and_values() {
     let _ = tenants(100).update(&mut replica(2), |all| {
         assert_eq!(count_key_calls(|| all.entry(&0).logins.retain(|_, _| true)), (0, 0));

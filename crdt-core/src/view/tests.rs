@@ -188,6 +188,62 @@ fn changes_beside_a_key_with_many_payloads_do_not_rebuild_the_table() {
     assert!(hash_count.get() < 8_200, "{} hashes for 8,000 steps", hash_count.get());
 }
 
+#[test]
+fn no_change_of_a_large_store_rehashes_many_keys() {
+    const KEYS: u32 = 70_000;
+    let hash_count = Rc::new(Cell::new(0));
+    let mut store = Keyed::default();
+    let mut slots = Vec::new();
+    let check = |len: usize| {
+        let hashes = hash_count.take();
+        assert!(len <= 8_193 || hashes <= 16, "{hashes} hashes in one change of {len} keys");
+    };
+    for number in 0..KEYS {
+        slots.push(store.add_anywhere(HashCountingKey(number, Rc::clone(&hash_count)), ()));
+        check(store.len());
+    }
+    let peak_bytes = store.heap_bytes();
+    for slot in slots.drain(10_000..) {
+        store.take(slot);
+        check(store.len());
+    }
+    assert!(store.heap_bytes() < peak_bytes / 3, "{} of {peak_bytes} bytes", store.heap_bytes());
+}
+
+/// Heads change in both directions, and slots are reused before and behind the point that a resize has reached.
+#[test]
+fn a_store_finds_its_keys_while_its_table_is_resized() {
+    let mut store = Keyed::default();
+    let mut model = BTreeMap::<u32, BTreeSet<u32>>::new();
+    let mut slots = Vec::new();
+    let mut state = 1u64;
+    let mut random = |bound: usize| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 33) as usize % bound
+    };
+    for step in 0..170_000 {
+        let insertions_in_four = if step < 90_000 { 3 } else { 1 };
+        let key = if slots.is_empty() || random(4) < insertions_in_four {
+            let key = random(60_000) as u32;
+            slots.push(store.add(key, step, |old| step > *old));
+            model.entry(key).or_default().insert(step);
+            key
+        } else {
+            let (key, payload) = store.take(slots.swap_remove(random(slots.len())));
+            model.entry(key).or_default().remove(&payload);
+            if model[&key].is_empty() {
+                model.remove(&key);
+            }
+            key
+        };
+        assert_eq!(store.len(), model.len());
+        for key in [key, random(60_000) as u32] {
+            let expected = model.get(&key).into_iter().flatten().rev();
+            assert!(store.chain_of(&key).map(|(_, payload)| payload).eq(expected), "step {step}");
+        }
+    }
+}
+
 /// Checks each slot's predecessor, and that the depth of the tree is bounded.
 fn check_tree(trees: &OverflowTrees, chain: &[u32]) {
     let before = [None].into_iter().chain(chain.iter().copied().map(Some));
