@@ -1,6 +1,7 @@
 //! Garbage collection: finds causally stable tombstones, and estimates the number of old counter entries.
 
-use alloc::vec::{IntoIter, Vec};
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use super::expiry::{EndedRecords, Quorum};
 use super::{Delta, Doc};
@@ -8,7 +9,7 @@ use crate::clock::{BLOCK, CausalContext, Stamp};
 use crate::dot::Dot;
 use crate::few::Few;
 use crate::sort;
-use crate::view::{Crdt, LocalDot};
+use crate::view::{Crdt, LocalDot, Scan};
 
 /// Estimates use sampling, because each read copies a key. This is the sample size for counter entries, and the
 /// sampling interval for tombstones.
@@ -21,16 +22,45 @@ pub struct Garbage {
     pub stable: CausalContext,
     /// If set, a removed increment stays unless its replica occurs here. Any other replica may still continue its total.
     pub writers: Option<CausalContext>,
-    /// The remaining tombstones, or `None` before the search.
-    found: Option<IntoIter<Few<Dot>>>,
+    /// The tombstones that the scan has found and no batch has taken, or `None` before the scan.
+    found: Option<VecDeque<Few<Dot>>>,
+    scan: Scan,
     /// A time that the clocks of all replicas have passed. Keys that have expired by then are garbage.
     pub horizon: Stamp,
     pub(super) ended: EndedRecords,
 }
 
+/// A count of the tombstones, from [`Doc::continue_tombstone_count`]. It can miss those that change meanwhile.
+#[derive(Debug, Default)]
+pub struct TombstoneCount {
+    scan: Scan,
+    seen: usize,
+    /// The result of [`Doc::estimate_tombstones`].
+    pub estimate: usize,
+    /// The result of [`Doc::has_garbage`] if all dots were stable.
+    pub has_garbage: bool,
+    /// The same for the watched dots.
+    pub has_watched_garbage: bool,
+}
+
+impl TombstoneCount {
+    /// Returns whether the count has visited the whole document.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.scan.is_complete()
+    }
+}
+
 impl From<CausalContext> for Garbage {
     fn from(stable: CausalContext) -> Self {
-        Self { stable, writers: None, found: None, horizon: Stamp::default(), ended: EndedRecords::default() }
+        Self {
+            stable,
+            writers: None,
+            found: None,
+            scan: Scan::default(),
+            horizon: Stamp::default(),
+            ended: EndedRecords::default(),
+        }
     }
 }
 
@@ -53,22 +83,27 @@ impl Garbage {
 /// # Incremental garbage collection
 impl<T: Crdt> Doc<T> {
     /// Works like [`collect_removed_keys`](Doc::collect_removed_keys), but scans the document only once for all
-    /// batches. It also removes the keys of a complete [`search_expired`](Doc::search_expired).
+    /// batches, or uses the pages of [`search_tombstones`](Doc::search_tombstones). It also removes the keys of a complete
+    /// [`search_expired`](Doc::search_expired).
     ///
     /// Using a stale scan is safe. It is equivalent to a delayed delta from a replica that collected at the time of the
     /// scan.
     #[doc(hidden)]
     pub fn collect_next(&self, garbage: &mut Garbage, most: usize) -> Delta<T> {
         debug_assert!(garbage.quorum() == Quorum::All, "a tombstone waits for all replicas");
-        let Garbage { stable, writers, found, horizon, ended } = garbage;
+        let Garbage { stable, writers, found, scan, horizon, ended } = garbage;
         let mut dots = Vec::new();
         if T::HAS_EXPIRY {
             self.take_ended(ended, (stable, *horizon), most, &mut dots);
         }
-        let found = found.get_or_insert_with(|| self.stable_tombstones(stable).into_iter());
+        let found = found.get_or_insert_with(|| {
+            let mut all = VecDeque::new();
+            self.find_stable_tombstones(scan, usize::MAX, stable, &mut |group| all.push_back(group));
+            all
+        });
         while dots.len() < most
             && !self.is_collection_blocked()
-            && let Some(group) = found.next()
+            && let Some(group) = found.pop_front()
         {
             // A merge since the scan may have removed part of the group.
             let is_unchanged = group.iter().all(|dot| self.is_live(*dot));
@@ -80,21 +115,65 @@ impl<T: Crdt> Doc<T> {
         Delta::new(Vec::new(), dots.into_iter().collect())
     }
 
+    /// Searches about `page` more keys for tombstones. Returns whether [`collect_next`](Doc::collect_next) may follow. Call it
+    /// before each batch. It leaves a document of up to two pages to that method.
+    #[doc(hidden)]
+    pub fn search_tombstones(&self, garbage: &mut Garbage, page: usize) -> bool {
+        if garbage.quorum() != Quorum::All || garbage.found.is_none() && self.live_len() / 2 <= page {
+            return true;
+        }
+        let Garbage { stable, writers, found, scan, .. } = garbage;
+        let found = found.get_or_insert_default();
+        // Smaller batches would cost more updates.
+        if found.len() >= page.div_ceil(4) || scan.is_complete() {
+            return true;
+        }
+        self.find_stable_tombstones(scan, page, stable, &mut |group| {
+            // An empty batch ends the collection, so tombstones that must stay may not fill one.
+            if group.first().is_some_and(|dot| self.is_removed_key(*dot, writers.as_ref())) {
+                found.push_back(group);
+            }
+        });
+        // A page and a batch in one step would double the pause.
+        false
+    }
+
+    /// Adds about `page` keys to a count of the tombstones. See [`Garbage`] for `writers`.
+    #[doc(hidden)]
+    pub fn continue_tombstone_count(
+        &self,
+        count: &mut TombstoneCount,
+        watched: Option<&CausalContext>,
+        writers: Option<&CausalContext>,
+        page: usize,
+    ) {
+        let TombstoneCount { scan, seen, estimate, has_garbage, has_watched_garbage } = count;
+        let may_collect = !self.is_collection_blocked();
+        let mut each = |group: &[LocalDot]| {
+            let is_removed =
+                |writers| group.first().is_some_and(|dot| self.is_removed_key(self.ids.dot(*dot), writers));
+            *seen += 1;
+            if *seen % SAMPLING == 0 && is_removed(None) {
+                *estimate += group.len() * SAMPLING;
+            }
+            let is_watched =
+                |watched: &CausalContext| group.iter().all(|dot| watched.contains(self.ids.dot(*dot)));
+            let is_first_watched = !*has_watched_garbage && watched.is_some_and(is_watched);
+            if may_collect && (is_first_watched || !*has_garbage) && is_removed(writers) {
+                *has_garbage = true;
+                *has_watched_garbage |= is_first_watched;
+            }
+        };
+        scan.continue_with(page, |scan| self.root.scan_tombstones(scan, &mut each));
+    }
+
     /// Estimates how many entries [`collect_removed_keys`](Doc::collect_removed_keys) would remove if all dots were
     /// stable.
     #[doc(hidden)]
     pub fn estimate_tombstones(&self) -> usize {
-        let mut seen = 0;
-        let mut sampled = 0;
-        self.root.tombstones(&mut |group| {
-            seen += 1;
-            if seen % SAMPLING == 0
-                && group.first().is_some_and(|dot| self.is_removed_key(self.ids.dot(*dot), None))
-            {
-                sampled += group.len();
-            }
-        });
-        sampled * SAMPLING
+        let mut count = TombstoneCount::default();
+        self.continue_tombstone_count(&mut count, None, None, usize::MAX);
+        count.estimate
     }
 
     /// Estimates how many entries belong to counters with more than `usual` entries.
@@ -125,17 +204,22 @@ impl<T: Crdt> Doc<T> {
         Some(len)
     }
 
-    /// Returns each tombstone together with the writes that it hides, if all of their dots are stable.
-    fn stable_tombstones(&self, stable: &CausalContext) -> Vec<Few<Dot>> {
-        let mut found = Vec::new();
-        self.root.tombstones(&mut |local| {
+    /// Passes on each tombstone of the next page together with the writes that it hides, if all of their dots are stable.
+    fn find_stable_tombstones(
+        &self,
+        scan: &mut Scan,
+        page: usize,
+        stable: &CausalContext,
+        found: &mut dyn FnMut(Few<Dot>),
+    ) {
+        let mut each = |local: &[LocalDot]| {
             let mut group = <Few<Dot>>::default();
             group.extend(local.iter().map(|dot| self.ids.dot(*dot)));
             if group.iter().all(|dot| stable.contains(*dot)) {
-                found.push(group);
+                found(group);
             }
-        });
-        found
+        };
+        scan.continue_with(page, |scan| self.root.scan_tombstones(scan, &mut each));
     }
 
     pub(super) fn is_removed_key(&self, dot: Dot, writers: Option<&CausalContext>) -> bool {

@@ -27,7 +27,7 @@ use crate::dot::{Dot, ReplicaId};
 use crate::sequence::{LocalPosition, Writer, key_of};
 use crate::view::{
     At, Change, Characters, Container, Crdt, Flaw, Lifetime, LocalDot, Look, Positioned, Renames, Reset,
-    Rights, Standing, Tx, Vetting, has_gained_rights,
+    Rights, Scan, Standing, Tx, Vetting, has_gained_rights,
 };
 use entry::{ItemRef, Kind, Part, Position};
 use items::{Item, Items};
@@ -226,6 +226,13 @@ impl<V: Crdt> List<V> {
     /// Returns the dots of an item's concurrent moves. The last one wins.
     fn moves(&self, slot: u32) -> impl DoubleEndedIterator<Item = LocalDot> + '_ {
         self.items.all.get(slot).1.moves.values().map(|pos| self.items.sequence.dot(*pos))
+    }
+
+    /// Calls `each` with the moves of the item in `slot`, if that item is gone.
+    fn orphaned_moves(&self, slot: u32, item: &Item<V>, each: &mut dyn FnMut(&[LocalDot])) {
+        if item.visible_at.is_none() && !item.moves.is_empty() {
+            each(&self.moves(slot).collect::<Vec<_>>());
+        }
     }
 
     /// Returns whether the entry of this dot, on this branch, is a move.
@@ -448,10 +455,17 @@ impl<V: Crdt> Crdt for List<V> {
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         for (slot, _, item) in self.items.all.heads() {
             item.value.tombstones(each);
-            if item.visible_at.is_none() && !item.moves.is_empty() {
-                each(&self.moves(slot).collect::<Vec<_>>());
-            }
+            self.orphaned_moves(slot, item, each);
         }
+    }
+
+    fn scan_tombstones(&self, scan: &mut Scan, each: &mut dyn FnMut(&[LocalDot])) {
+        scan.keys(&self.items.all, |slot, item, scan| {
+            item.value.scan_tombstones(scan, each);
+            if !scan.is_paused() {
+                self.orphaned_moves(slot, item, each);
+            }
+        });
     }
 
     fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {

@@ -8,6 +8,7 @@ mod crowds;
 mod growth;
 mod heap;
 mod hostile;
+mod pages;
 mod ranges;
 #[cfg(feature = "exhaustive")]
 mod replicas;

@@ -30,6 +30,19 @@ fn garbage_collection_takes_short_steps_and_spares_a_key_that_returns_meanwhile(
 }
 
 #[test]
+fn a_large_document_is_searched_in_pages_and_loses_all_its_tombstones() {
+    let mut lab = Lab::<LwwMap<u64, u64>>::new(&["a"], &named("a"));
+    let now = lab.now;
+    lab.engine("a").update(now, |map| map.extend((0..40_000).map(|key| (key, key)))).unwrap();
+    lab.engine("a").update(now, |map| map.retain(|key, _| key % 4 > 0)).unwrap();
+    for _ in 0..700 {
+        lab.wait(Duration::from_millis(20));
+    }
+    let engine = lab.engine("a");
+    assert_eq!((engine.doc().live_len(), engine.status().counters.stability_rounds), (30_000, 1));
+}
+
+#[test]
 fn a_snapshot_passes_tombstones_in_short_steps() {
     let now = Now::default();
     let mut engine =

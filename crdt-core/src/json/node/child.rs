@@ -15,8 +15,8 @@ use crate::dot::{Dot, ReplicaId};
 use crate::json::{Json, JsonEditor, JsonEntry, JsonScratch, JsonSlot};
 use crate::view::runs::span;
 use crate::view::{
-    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
-    Vetting,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Scan, Standing,
+    Tx, Vetting,
 };
 
 /// A node in a map or a list of another node.
@@ -252,6 +252,10 @@ impl Crdt for Child {
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         self.json.tombstones(each);
+    }
+
+    fn scan_tombstones(&self, scan: &mut Scan, each: &mut dyn FnMut(&[LocalDot])) {
+        self.json.scan_tombstones(scan, each);
     }
 
     fn drain(scratch: &mut Self::Scratch, out: impl FnMut(u64, Self::Entry)) {

@@ -11,8 +11,8 @@ use crate::codec::{
 };
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
-    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Standing, Tx,
-    Vetting,
+    At, Change, Characters, Crdt, Flaw, LocalDot, Look, Positioned, Renames, Reset, Rights, Scan, Standing,
+    Tx, Vetting,
 };
 
 /// A boxed CRDT. The box is allocated for the first entry, and freed with the last one.
@@ -184,6 +184,12 @@ impl<T: Crdt + Default> Crdt for Lazy<T> {
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         if let Some(value) = self.get() {
             value.tombstones(each);
+        }
+    }
+
+    fn scan_tombstones(&self, scan: &mut Scan, each: &mut dyn FnMut(&[LocalDot])) {
+        if let Some(value) = self.get() {
+            value.scan_tombstones(scan, each);
         }
     }
 

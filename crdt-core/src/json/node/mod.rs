@@ -28,7 +28,7 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::view::{
     At, Change, Characters, Crdt, Flaw, Ids, LocalDot, Look, Opaque, Positioned, Renames, Reset, Rights,
-    Standing, Tx, Vetting,
+    Scan, Standing, Tx, Vetting,
 };
 use child::Child;
 use lazy::Lazy;
@@ -404,6 +404,14 @@ impl Crdt for Json {
             self.collectable_notes(each);
         } else if let Some(small) = self.small() {
             small.tombstones(each);
+        }
+    }
+
+    fn scan_tombstones(&self, scan: &mut Scan, each: &mut dyn FnMut(&[LocalDot])) {
+        let Some(parts) = self.parts() else { return self.tombstones(each) };
+        parts.scan_tombstones(scan, each);
+        if !scan.is_paused() {
+            self.collectable_notes(each);
         }
     }
 

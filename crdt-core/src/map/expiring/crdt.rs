@@ -7,7 +7,8 @@ use crate::clock::Stamp;
 use crate::dot::{Dot, ReplicaId};
 use crate::map::OrMap;
 use crate::view::{
-    At, Characters, Crdt, Flaw, Lifetime, LocalDot, Look, Positioned, Reset, Rights, Standing, Tx, Vetting,
+    At, Characters, Crdt, Flaw, Lifetime, LocalDot, Look, Positioned, Reset, Rights, Scan, Standing, Tx,
+    Vetting,
 };
 
 type Records<K, V> = OrMap<K, Expiring<V>>;
@@ -173,6 +174,10 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
 
     fn tombstones(&self, each: &mut dyn FnMut(&[LocalDot])) {
         self.records.tombstones(each);
+    }
+
+    fn scan_tombstones(&self, scan: &mut Scan, each: &mut dyn FnMut(&[LocalDot])) {
+        self.records.scan_tombstones(scan, each);
     }
 }
 

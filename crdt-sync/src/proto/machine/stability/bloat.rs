@@ -34,7 +34,7 @@ impl Machine {
             self.stability.bloat = None;
             return;
         }
-        if self.stability.bloat.as_ref().is_some_and(|bloat| now.mono < bloat.next_check) {
+        if !self.is_bloat_check_due(now) {
             return;
         }
         let if_dominant = |entries: usize| if entries > doc.live_len() / 2 { entries } else { 0 };
@@ -53,7 +53,7 @@ impl Machine {
         let is_lasting = self.kind == Kind::Unnamed
             || self.stability.bloat.as_ref().is_some_and(|bloat| bloat.was_blocked);
         let tombstones =
-            if is_blocked { if_dominant(doc.estimate_tombstones().max(self.expired_entries())) } else { 0 };
+            if is_blocked { if_dominant(self.estimate_tombstones().max(self.expired_entries())) } else { 0 };
         self.stability.bloat = Some(Box::new(Bloat {
             counter_entries: if_dominant(doc.estimate_counter_entries(members * ENTRIES_PER_MEMBER)),
             blocked_tombstones: if is_lasting { tombstones } else { 0 },
@@ -61,6 +61,10 @@ impl Machine {
             was_blocked: tombstones > 0,
             next_check: now.mono.saturating_add(self.stability_interval() / 2),
         }));
+    }
+
+    pub(super) fn is_bloat_check_due(&self, now: Now) -> bool {
+        self.stability.bloat.as_ref().is_none_or(|bloat| bloat.next_check <= now.mono)
     }
 
     /// Returns about how many entries belong to counters with far more writers than members, if these dominate.

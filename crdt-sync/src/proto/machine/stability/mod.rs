@@ -9,7 +9,8 @@
 //!
 //! A round is not persisted. Abandoning one is safe, because the garbage then stays until the next round.
 //! [`blockers`] lists the obstacles to a round, and [`bloat`] estimates the garbage that they keep. [`expiry`] tells
-//! when expired keys need a round, and [`absence`] when that round skips members.
+//! when expired keys need a round, and [`absence`] when that round skips members. [`tombstones`] tells when
+//! tombstones need one.
 //!
 //! It uses from later layers: `escrow`, `escrow_mut`, `begin_client_round`, `end_client_round`,
 //! `clients_need_stability`, `has_client_receipts`, `collects_receipts`, `stage_receipt_collection`,
@@ -19,6 +20,7 @@ mod absence;
 mod bloat;
 mod blockers;
 mod expiry;
+mod tombstones;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -29,6 +31,7 @@ use crdt_core::guest::Ledger;
 
 use self::bloat::Bloat;
 use self::expiry::{Expiry, PAGE_DOTS};
+use self::tombstones::PagedCount;
 use super::{Content, Machine};
 use crate::proto::membership::roster::Roster;
 use crate::proto::membership::stability::{
@@ -69,6 +72,8 @@ pub(super) struct Stability {
     bloat: Option<Box<Bloat>>,
     /// Set from the first check on, if the type has keys that expire.
     expiry: Option<Box<Expiry>>,
+    /// Set while the document is too large for a scan in one step.
+    tombstones: Option<Box<PagedCount>>,
 }
 
 impl Stability {
@@ -160,16 +165,15 @@ impl Machine {
             self.stability.stable = Some(stable);
             return BATCH_INTERVAL;
         }
-        if !self.count_expired(now) {
+        if !self.count_expired(now) || !self.count_tombstones(now) {
             return BATCH_INTERVAL;
         }
         self.track_absences(now);
         self.measure_bloat(now);
         // This searches the whole document, so one check does it at most once.
         let found = OnceCell::new();
-        let has_garbage = |this: &Self| {
-            *found.get_or_init(|| this.has_expired_keys(now) || this.has_garbage(&this.state.doc().context()))
-        };
+        let has_garbage =
+            |this: &Self| *found.get_or_init(|| this.has_expired_keys(now) || this.has_garbage(None));
         if self.stability.round.is_none() {
             self.watch_collector(has_garbage, now);
         }
@@ -271,7 +275,7 @@ impl Machine {
         let has_requests = doc.json().is_some_and(|json| json.repeats() > 0 || json.has_held_units());
         let has_receipts = self.has_client_receipts() || doc.ledger().is_some_and(Ledger::may_void);
         let has_work = has_requests || has_receipts || doc.has_rights() || self.may_have_deadlines();
-        !has_work && !self.has_tombstones(&doc.context())
+        !has_work && self.is_free_of_tombstones()
     }
 
     fn stability_interval(&self) -> Duration {
@@ -292,18 +296,14 @@ impl Machine {
             || self.is_collector() && has_garbage(self)
     }
 
-    /// Returns whether a round would let the collector remove entries.
-    fn has_garbage(&self, among: &CausalContext) -> bool {
+    /// Returns whether a round would let the collector remove entries: any, or some of the watched ones.
+    fn has_garbage(&self, watched: Option<&CausalContext>) -> bool {
         let doc = self.state.doc();
         if !self.waits_for_clients() {
-            return self.has_tombstones(among);
+            return self.has_tombstones(watched);
         }
-        doc.json()
-            .is_some_and(|json| doc.unreadable_len() == 0 && !json.collect_receipts(among, 1).is_empty())
-    }
-
-    fn has_tombstones(&self, among: &CausalContext) -> bool {
-        self.state.doc().has_tombstones(among, self.waits_for_imports().then(|| self.vector()))
+        let Some(json) = doc.json().filter(|_| doc.unreadable_len() == 0) else { return false };
+        !json.collect_receipts(watched.unwrap_or(&doc.context()), 1).is_empty()
     }
 
     /// Stages the removal of tombstones. If a client replica may still send older writes, only idempotency
@@ -354,7 +354,7 @@ impl Machine {
         self.stability.failover = match std::mem::take(&mut self.stability.failover) {
             Failover::Watching(watched, until) if now.mono < until => Failover::Watching(watched, until),
             Failover::Watching(watched, _)
-                if self.has_overdue_keys(&watched) || self.has_garbage(&watched.dots) =>
+                if self.has_overdue_keys(&watched) || self.has_garbage(Some(&watched.dots)) =>
             {
                 Failover::Acting
             }
@@ -462,7 +462,7 @@ impl Machine {
             return true;
         }
         let frees_keys = self.is_collector() && !self.waits_for_clients();
-        if frees_keys && !stable.search_expired(self.state.doc(), PAGE_DOTS) {
+        if frees_keys && !stable.search(self.state.doc(), PAGE_DOTS) {
             return true;
         }
         // A running state transfer buffers removed entries that it has not sent yet. A batch must fit into
