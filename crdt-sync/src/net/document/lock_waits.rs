@@ -3,7 +3,7 @@
 //! | while a slow `read` holds the lock | harm | rule |
 //! |---|---|---|
 //! | tasks of the node wait to write | they occupy all workers, so unrelated tasks and keep-alives stop | they wait in `block_in_place` |
-//! | further readers queue behind such a task | the same | they overtake it, one at a time |
+//! | further readers queue behind such a task | the same | they [overtake](super::overtaking) it after a millisecond |
 //! | a link waits again for each frame | replication falls behind | it gets [priority](super::priority) after its first wait |
 
 use std::ops::Deref;
@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::held_locks::{LockMode, assert_no_deadlock};
 use super::node_task;
+use super::overtaking::{Lane, Lanes};
 use super::priority::Priority;
 use crate::net::{env, runtime};
 
@@ -22,6 +23,8 @@ use crate::net::{env, runtime};
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(2);
 /// By default only a longer wait counts as a stall. Shorter ones are common on a busy machine, and each would cost a thread.
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
+/// A reader waits this long before it overtakes a writer. Most writers have their turn by then.
+const READER_PATIENCE: Duration = Duration::from_millis(1);
 /// A shorter wait earns no priority, because waking a thread can take this long.
 const MIN_PRIORITY: Duration = Duration::from_micros(200);
 
@@ -33,8 +36,7 @@ pub(in crate::net) struct LockWaits {
     /// The number of threads that have timed out and are still waiting. While it is nonzero, other threads skip the
     /// timed attempt.
     stalled: AtomicUsize,
-    /// Overtaking readers never overlap, so the writer gets the lock soon after the slow reader.
-    overtaker: ReentrantMutex<()>,
+    lanes: Lanes,
     /// Most documents never have contention, so the first grant allocates this.
     priority: OnceLock<Arc<Priority>>,
 }
@@ -43,17 +45,17 @@ pub(in crate::net) struct LockWaits {
 pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
     // Declared first, so that the read lock is released before the next reader can overtake.
     engine: RwLockReadGuard<'a, M>,
-    _overtaker: Option<ReentrantMutexGuard<'a, ()>>,
+    _lane: Option<Lane<'a>>,
 }
 
 impl LockWaits {
     pub(super) fn read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
-        let plain_guard = |engine| ReadLock { engine, _overtaker: None };
+        let plain_guard = |engine| ReadLock { engine, _lane: None };
         let wait = || {
             assert_no_deadlock(lock, LockMode::Read);
             self.lock(
-                |timeout| lock.try_read_for(timeout).map(plain_guard),
-                || self.overtake(lock).unwrap_or_else(|| plain_guard(lock.read())),
+                |timeout| self.try_read_for(lock, timeout),
+                || self.overtake(lock, None).unwrap_or_else(|| plain_guard(lock.read())),
             )
         };
         // Readers that have given way read together. One that queued behind the task would end its next priority early.
@@ -111,10 +113,35 @@ impl LockWaits {
         }
     }
 
-    /// Takes a read lock ahead of waiting writers. Returns `None` if a writer holds the lock.
-    fn overtake<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> Option<ReadLock<'a, M>> {
-        let overtaker = self.overtaker.lock();
-        Some(ReadLock { engine: lock.try_read_recursive()?, _overtaker: Some(overtaker) })
+    /// Queues for a read lock, and tries to overtake in between. Each attempt loses the place in the queue, so their intervals
+    /// grow. Otherwise a series of slow writes could starve the reader.
+    fn try_read_for<'a, M: ?Sized>(
+        &'a self,
+        lock: &'a RwLock<M>,
+        mut remaining: Duration,
+    ) -> Option<ReadLock<'a, M>> {
+        let mut patience = READER_PATIENCE;
+        loop {
+            if let Some(engine) = lock.try_read_for(patience.min(remaining)) {
+                return Some(ReadLock { engine, _lane: None });
+            }
+            let overtaken = self.overtake(lock, Some(READER_PATIENCE));
+            if overtaken.is_some() || remaining <= patience {
+                return overtaken;
+            }
+            remaining -= patience;
+            patience *= 4;
+        }
+    }
+
+    /// Takes a read lock ahead of waiting writers. Returns `None` if a writer holds the lock, or if no lane is free in time.
+    fn overtake<'a, M: ?Sized>(
+        &'a self,
+        lock: &'a RwLock<M>,
+        timeout: Option<Duration>,
+    ) -> Option<ReadLock<'a, M>> {
+        let lane = self.lanes.enter(timeout)?;
+        Some(ReadLock { engine: lock.try_read_recursive()?, _lane: Some(lane) })
     }
 
     /// Acquires a lock with `try_for`, and falls back to `wait` after a timeout. If allowed, `wait` runs in
@@ -181,12 +208,54 @@ mod tests {
             wait_until(|| waits.stalled.load(Ordering::Relaxed) == 1);
 
             // Another reader is first, and lets no one overtake. A writer waits for it.
-            let _first_reader = waits.overtake(&lock).unwrap();
+            let _first_reader = lock.read();
+            let _lanes = waits.lanes.close();
             scope.spawn(|| drop(lock.write()));
             wait_until(|| lock.try_read().is_none());
 
             drop(grant);
             assert_eq!(reads.recv_timeout(LIMIT), Ok(()));
         });
+    }
+
+    #[test]
+    fn a_reader_overtakes_two_slow_readers_without_a_stall() {
+        let (waits, lock) = (LockWaits::default(), RwLock::new(()));
+        thread::scope(|scope| {
+            let _first_reader = lock.read();
+            scope.spawn(|| drop(lock.write()));
+            wait_until(|| lock.try_read().is_none());
+            let _second_reader = waits.try_read_for(&lock, Duration::ZERO).unwrap();
+
+            let third_reader = scope.spawn(|| waits.try_read_for(&lock, Duration::ZERO).is_some());
+            assert!(third_reader.join().unwrap());
+        });
+    }
+
+    /// Otherwise slow readers could take turns forever, and starve the writer.
+    #[test]
+    fn no_reader_overtakes_until_the_one_in_the_second_lane_has_left() {
+        let (waits, lock) = (LockWaits::default(), RwLock::new(()));
+        let can_overtake = || {
+            thread::scope(|scope| {
+                scope.spawn(|| waits.overtake(&lock, Some(Duration::ZERO)).is_some()).join()
+            })
+        };
+        let (has_entered, entries) = sync_channel(1);
+        let (leave, may_leave) = sync_channel::<()>(1);
+        let first_reader = waits.overtake(&lock, None).unwrap();
+        thread::scope(|scope| {
+            let (waits, lock) = (&waits, &lock);
+            let _leave = leave;
+            scope.spawn(move || {
+                let second_reader = waits.overtake(lock, None);
+                has_entered.send(second_reader.is_some()).unwrap();
+                may_leave.recv().unwrap_err();
+            });
+            assert_eq!(entries.recv_timeout(LIMIT), Ok(true));
+            drop(first_reader);
+            assert!(!can_overtake().unwrap());
+        });
+        assert!(can_overtake().unwrap());
     }
 }

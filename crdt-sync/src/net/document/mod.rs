@@ -8,6 +8,7 @@
 //! - `node_task`: the context of the node's own tasks
 //! - `priority`: the share of these tasks in the time of a lock
 //! - `held_locks`: detection of a thread that would wait for its own lock
+//! - `overtaking`: the readers that may pass a waiting writer
 //! - `lock_waits`: handling of contention on an engine's lock
 //! - `update_waiters`: the calls that wait for an update
 //! - `watch_closures`: the closures of watches that hold the lock
@@ -29,6 +30,7 @@ pub(super) mod jobs;
 pub(super) mod loaded;
 pub(super) mod lock_waits;
 pub(super) mod node_task;
+mod overtaking;
 pub(super) mod placed;
 pub(super) mod presence;
 mod priority;
