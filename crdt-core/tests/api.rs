@@ -18,6 +18,7 @@ mod json;
 mod layering;
 mod migrations;
 mod named;
+mod overwrites;
 mod plain_types;
 mod released;
 mod required;
