@@ -10,6 +10,7 @@ use core::hash::{BuildHasher, Hash};
 
 use foldhash::fast::RandomState;
 
+use super::Native;
 use crate::sort;
 
 /// Up to this many keys, `drain` does not restore the insertion order.
@@ -31,8 +32,8 @@ struct Trie<K, V> {
     hasher: RandomState,
     root: OnceCell<Box<Node<K, V>>>,
     len: Cell<usize>,
-    /// The hash of each key, by insertion index. It is empty until [`Frozen::key_at`] needs it.
-    hashes: RefCell<Vec<u64>>,
+    /// The hash of each key, by insertion index. It is unset until [`Frozen::key_at`] needs it.
+    hashes: OnceCell<Native<RefCell<Vec<u64>>>>,
 }
 
 struct Node<K, V> {
@@ -82,8 +83,8 @@ impl<K: Hash + Eq, V: Default> Frozen<K, V> {
         let node = others.cell(key).get_or_init(|| {
             let key = key.to_owned();
             let index = others.len.replace(others.len.get() + 1);
-            if !cfg!(crdt_guest) && !others.hashes.borrow().is_empty() {
-                others.hashes.borrow_mut().push(others.hasher.hash_one(&key));
+            if let Some(hashes) = others.hashes.get() {
+                hashes.borrow_mut().push(others.hasher.hash_one(&key));
             }
             Box::new(Node::new(key, index))
         });
@@ -94,7 +95,7 @@ impl<K: Hash + Eq, V: Default> Frozen<K, V> {
     pub(crate) fn key_at(&self, index: usize) -> Option<&K> {
         let Some(index) = index.checked_sub(1) else { return self.key.get() };
         let others = self.others.get()?;
-        let mut hashes = others.hashes.borrow_mut();
+        let mut hashes = others.hashes.get_or_init(|| Native::new(RefCell::default)).borrow_mut();
         if hashes.is_empty() {
             self.for_each(|key, _| hashes.push(others.hasher.hash_one(key)));
         }
@@ -156,7 +157,7 @@ impl<K, V> Default for Trie<K, V> {
             hasher: RandomState::default(),
             root: OnceCell::new(),
             len: Cell::new(0),
-            hashes: RefCell::default(),
+            hashes: OnceCell::new(),
         }
     }
 }

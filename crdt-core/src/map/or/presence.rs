@@ -14,7 +14,10 @@ use core::iter::from_fn;
 use super::scratch::KeyScratch;
 use super::{OrMap, OrMapEditor};
 use crate::growth::MANY;
-use crate::view::{ChangedKeys, Crdt, FIRST_NEW, Probe, Skips, Tx};
+use crate::view::{ChangedKeys, Crdt, FIRST_NEW, Native, Probe, Skips, Tx};
+
+/// A browser client has no loops in its edits, and its module is smaller without the tracker.
+pub(super) const IS_TRACKING: bool = !cfg!(crdt_guest);
 
 /// The first keys of a scratch write through the handle of the map, so that a small edit allocates nothing. The tracker
 /// looks at them after each change.
@@ -47,10 +50,9 @@ impl Tracker {
     }
 }
 
-/// Returns whether a scan of this many keys is too slow to repeat. A browser client has no loops in its edits, and its
-/// module is smaller without the tracker.
+/// Returns whether a scan of this many keys is too slow to repeat.
 pub(super) fn is_worth_tracking(keys: usize) -> bool {
-    !cfg!(crdt_guest) && keys > MANY
+    keys > MANY
 }
 
 impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
@@ -63,7 +65,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         earlier_keys: usize,
     ) -> &'a Tx<'a> {
         let keys = self.scratches().len();
-        if cfg!(crdt_guest) || keys <= UNMARKED_KEYS {
+        if keys <= UNMARKED_KEYS {
             return self.tx;
         }
         let new_position = (keys > earlier_keys).then_some(FIRST_NEW + earlier_keys as u32);
@@ -75,9 +77,10 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         scratch.handle.get().map_or(self.tx, |id| self.tx.handle(id))
     }
 
-    /// Returns the handle for a visit of the key in `slot`.
-    pub(super) fn visit_tx(&self, slot: u32) -> Tx<'a> {
-        self.tx.for_key(&self.tracker().changed, slot)
+    /// Returns the handle for a visit of the key in `slot`, if this build tracks keys.
+    #[inline(always)]
+    pub(super) fn visit_tx(&self, slot: u32) -> Option<Tx<'a>> {
+        if IS_TRACKING { Some(self.tx.for_key(&self.tracker().changed, slot)) } else { None }
     }
 
     /// Returns the number of keys in the base, including hidden ones.
@@ -116,8 +119,20 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         Some(self.tracker())
     }
 
+    /// Iterates over the keys that the map has at this call, by the cheaper method.
+    #[cfg_attr(crdt_guest, expect(dead_code, reason = "a browser client always scans"))]
+    pub(super) fn tracked_or_scanned_keys(&self) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+        let tracker = self.tracker_for_repeated_scan(self.stored_len() + self.scratches().len());
+        let mut tracked = tracker.map(|tracker| self.tracked_keys(tracker));
+        let mut scanned = if tracked.is_some() { None } else { Some(self.scan_keys()) };
+        from_fn(move || match &mut tracked {
+            Some(tracked) => tracked.next(),
+            None => scanned.as_mut()?.next(),
+        })
+    }
+
     /// Iterates over the keys that the map has at this call. The tracker must be refreshed.
-    pub(super) fn tracked_keys(&self, tracker: &'a Tracker) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+    fn tracked_keys(&self, tracker: &'a Tracker) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
         let base = self.base;
         let scratches = self.scratches();
         let end = FIRST_NEW + scratches.len() as u32;
@@ -144,7 +159,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
     }
 
     fn tracker(&self) -> &'a Tracker {
-        self.scratch.tracker.get_or_init(|| {
+        let new = || {
             Box::new(Tracker {
                 changed: ChangedKeys::new(self.tx),
                 has_scanned: Cell::new(false),
@@ -153,7 +168,8 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
                 history: RefCell::default(),
                 skips: RefCell::default(),
             })
-        })
+        };
+        self.scratch.tracker.get_or_init(|| Native::new(new))
     }
 
     /// Looks at each key that may have changed since the last refresh.

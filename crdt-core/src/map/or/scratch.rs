@@ -10,7 +10,7 @@ use core::fmt;
 use core::hash::Hash;
 
 use super::presence::Tracker;
-use crate::view::{Frozen, HandleId, LocalDot};
+use crate::view::{Frozen, HandleId, LocalDot, Native};
 
 pub(super) type Scratches<K, S> = Frozen<K, KeyScratch<S>>;
 
@@ -18,7 +18,7 @@ pub(super) type Scratches<K, S> = Frozen<K, KeyScratch<S>>;
 pub struct OrMapScratch<K, S> {
     keys: Scratches<K, S>,
     visit: Cell<Option<Visit<K, S>>>,
-    pub(super) tracker: OnceCell<Box<Tracker>>,
+    pub(super) tracker: OnceCell<Native<Box<Tracker>>>,
 }
 
 /// The scratch of the value under one key.

@@ -11,6 +11,7 @@ use core::cell::{Cell, OnceCell, RefCell};
 use core::iter::repeat_with;
 
 use super::{Tx, TxState};
+use crate::view::Native;
 
 /// The number of handles in the first chunk. Each further chunk is twice as long.
 const FIRST_CHUNK_LEN: usize = 8;
@@ -26,7 +27,7 @@ pub(crate) struct ChangedKeys {
 /// One key of one map.
 #[derive(Clone)]
 pub(super) struct KeyMark {
-    map: Rc<ChangedKeys>,
+    map: Native<Rc<ChangedKeys>>,
     number: u32,
 }
 
@@ -45,7 +46,7 @@ struct Handles<'a> {
     /// The store itself, because each handle refers to it.
     this: Cell<Option<&'a dyn HandleStore>>,
     len: Cell<u32>,
-    first: OnceCell<Box<Chunk<'a>>>,
+    first: OnceCell<Native<Box<Chunk<'a>>>>,
 }
 
 struct Chunk<'a> {
@@ -67,12 +68,12 @@ impl TxState<'_> {
 impl<'a> Tx<'a> {
     /// Returns a handle that records its writes as changes of this key.
     pub(crate) fn for_key(&self, map: &Rc<ChangedKeys>, number: u32) -> Self {
-        Self { key: Some(KeyMark { map: Rc::clone(map), number }), ..*self }
+        Self { key: Some(KeyMark { map: Native::new(|| Rc::clone(map)), number }), ..*self }
     }
 
     /// Works like [`for_key`](Self::for_key), but keeps the handle until the edit ends.
     pub(crate) fn add_handle(&self, map: &Rc<ChangedKeys>, number: u32) -> HandleId {
-        self.handles.add(KeyMark { map: Rc::clone(map), number })
+        self.handles.add(KeyMark { map: Native::new(|| Rc::clone(map)), number })
     }
 
     pub(crate) fn handle(&self, id: HandleId) -> &'a Tx<'a> {
@@ -80,7 +81,7 @@ impl<'a> Tx<'a> {
     }
 
     /// Records a change of all enclosing keys.
-    #[inline]
+    #[inline(always)]
     pub(super) fn mark_keys(&self) {
         if let Some(key) = &self.key {
             key.mark();
@@ -117,7 +118,7 @@ impl KeyMark {
 impl<'a> Handles<'a> {
     fn cell(&self, HandleId(index): HandleId) -> &OnceCell<Tx<'a>> {
         let mut index = index as usize;
-        let mut chunk = self.first.get_or_init(|| Chunk::new(FIRST_CHUNK_LEN));
+        let mut chunk: &Chunk<'a> = self.first.get_or_init(|| Native::new(|| Chunk::new(FIRST_CHUNK_LEN)));
         while index >= chunk.cells.len() {
             index -= chunk.cells.len();
             chunk = chunk.next.get_or_init(|| Chunk::new(2 * chunk.cells.len()));
