@@ -1,8 +1,9 @@
-//! Measures the longest hold of a document's lock, by cause: `pauses [--keys 1000000]`.
+//! Measures the longest hold of a document's lock by cause, and then the [waits] of a real node: `pauses [--keys 1000000]`.
 //!
-//! A node holds the lock for one call of its engine, so the program measures the CPU time of each call. Timers run in virtual
-//! time. Each scenario checks that its work has happened. To compare with version 0.1.6, copy this file into that release, and
-//! add `cpu-time` to its `benches/Cargo.toml`.
+//! A node holds the lock for one call of its engine, so the first table has the CPU time of each call. Its timers run in virtual
+//! time. Each scenario checks that its work has happened. To compare with the last release, copy this folder into it.
+
+mod waits;
 
 use std::error::Error;
 use std::ops::Range;
@@ -36,7 +37,10 @@ fn main() -> Result {
     counter_lifecycle(keys)?;
     snapshots(keys)?;
     nested_get(keys)?;
-    state_transfer(keys)
+    state_transfer(keys, 0)?;
+    state_transfer(keys, keys)?;
+    println!();
+    waits::run(keys)
 }
 
 /// The durations of the calls since the last report.
@@ -219,10 +223,13 @@ fn nested_get(keys: usize) -> Result {
     Ok(())
 }
 
-fn state_transfer(keys: usize) -> Result {
+/// The receiver has `own_keys` other counters before the transfer.
+fn state_transfer(keys: usize, own_keys: usize) -> Result {
     let mut donor = counters(keys)?;
     let mut receiver = TimedEngine::<Counters>::new(2, None)?;
+    receiver.edit(0..own_keys, WRITES_PER_UPDATE, |map, key| map.entry(&(2, client(key))).add(1))?;
     donor.holds = LockHoldStats::default();
+    receiver.holds = LockHoldStats::default();
     donor.call(|engine, now| engine.connected(LINK, "node-2", now));
     receiver.call(|engine, now| engine.connected(LINK, "node-1", now));
     while receiver.engine.vector() != donor.engine.vector() {
@@ -231,10 +238,17 @@ fn state_transfer(keys: usize) -> Result {
         donor.tick()?;
         receiver.tick()?;
     }
-    ensure(receiver.engine.status().counters.walks_in_complete == 1, "the join used no state transfer")?;
-    ensure(receiver.engine.doc().len() == keys, "the receiver lacks keys")?;
-    donor.report("state transfer: donor");
-    receiver.report("state transfer: empty receiver");
+    let has_transferred = receiver.engine.status().counters.walks_in_complete == 1;
+    ensure(receiver.engine.doc().len() == keys + own_keys, "the receiver lacks keys")?;
+    if own_keys == 0 {
+        ensure(has_transferred, "the join used no state transfer")?;
+        donor.report("state transfer: donor");
+        receiver.report("state transfer: empty receiver");
+    } else if has_transferred {
+        receiver.report("state transfer: receiver with as many other keys");
+    } else {
+        receiver.report("replay of the log: receiver with as many other keys");
+    }
     Ok(())
 }
 
