@@ -4,7 +4,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::mem;
 
 use super::{Delta, Doc};
 use crate::clock::{BLOCK, CausalContext, Intervals};
@@ -17,42 +16,20 @@ use crate::view::{Crdt, Field, Indexable};
 pub struct Backlog {
     /// No set is empty.
     dots: BTreeMap<ReplicaId, Intervals>,
-    /// The number of dots that were added since the last step.
-    arrived: usize,
-    last_step_len: usize,
 }
 
 impl Backlog {
-    /// The usual number of dots in a step.
-    pub const STEP_LEN: usize = 128;
-
     /// Adds dots.
     pub fn add(&mut self, dots: &CausalContext) {
         for (id, seqs) in dots.iter() {
             self.dots.entry(id).or_default().union_with(seqs);
         }
-        self.count_arrivals(usize::try_from(dots.len()).unwrap_or(usize::MAX));
-    }
-
-    /// Counts new work for the length of the next step.
-    pub fn count_arrivals(&mut self, count: usize) {
-        self.arrived = self.arrived.saturating_add(count);
     }
 
     /// Returns whether the follower has read all dots.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.dots.is_empty()
-    }
-
-    /// Begins a step, and returns its number of dots, which is at most `limit`.
-    ///
-    /// A step must exceed the writes since the previous one, or it would never catch up. But it at most doubles, so that one
-    /// large update is read in short steps too.
-    pub fn begin_step(&mut self, limit: usize) -> usize {
-        let needed = mem::take(&mut self.arrived).saturating_add(Self::STEP_LEN);
-        self.last_step_len = needed.min(self.last_step_len.saturating_mul(2)).clamp(Self::STEP_LEN, limit);
-        self.last_step_len
     }
 
     /// Removes and returns dots, until they have `len` runs and live entries. It may exceed that by one block.

@@ -10,7 +10,7 @@ use crate::clock::Stamp;
 /// Only this crate implements it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot have an index",
-    label = "not a map or a set",
+    label = "not one of the types that an index can order",
     note = "select an `LwwMap`, `OrMap`, `OrSet`, `ExpiringMap` or `ExpiringLwwMap`, as in `|shop| &shop.products`"
 )]
 pub trait Indexable: Crdt {

@@ -76,6 +76,22 @@ async fn a_page_has_whole_updates_in_order_while_a_thread_writes() {
 }
 
 #[tokio::test]
+async fn a_writer_that_outpaces_an_index_leaves_a_query_little_to_sort() {
+    let node = alone().await;
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counted = calls.clone();
+    let slow_sort = move |_: &u32, _: &u8| {
+        thread::sleep(std::time::Duration::from_micros(100));
+        Some(counted.fetch_add(1, Ordering::Relaxed))
+    };
+    let index = node.index(|map: &LwwMap<u32, u8>| map, slow_sort).unwrap();
+    node.update_each(0..30_000, |map, key| map.insert(*key, 0)).unwrap();
+    let sorted = calls.load(Ordering::Relaxed);
+    assert!(sorted > 15_000, "the writer has left the index behind, at {sorted} keys");
+    assert_eq!(index.all().count(), Ok(30_000));
+}
+
+#[tokio::test]
 async fn a_cursor_stays_valid_when_its_record_is_removed() {
     let node = alone().await;
     let index = by_value(&node);

@@ -206,7 +206,7 @@ where
     /// Returns the results of `read` for the first `limit` records. The order and the records come from one state.
     ///
     /// `read` runs like the closure of [`Node::read`], so copy the data and keep `limit` small. After a large state transfer,
-    /// the call first waits until the new records are sorted.
+    /// the call first waits until the new records are sorted. A `limit` of 0 returns no items, and the query's own cursor.
     ///
     /// # Errors
     /// If the document was deleted, or the call comes from within the node's own `update` or `read`.

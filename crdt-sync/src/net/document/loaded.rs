@@ -120,7 +120,8 @@ pub(in crate::net) struct Loaded {
 pub(in crate::net) enum Unlock {
     /// A waiting thread gets the lock next. Otherwise a busy link would take it again before that thread wakes up.
     Fair,
-    /// The same thread can take the lock again at once. The application can then write in a loop without a pause.
+    /// The same thread can take the lock again at once. The application can then write in a loop without a pause,
+    /// unless an index or a snapshot is catching up.
     Fast,
 }
 

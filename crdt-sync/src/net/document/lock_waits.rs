@@ -36,6 +36,8 @@ pub(in crate::net) struct LockWaits {
     /// The number of threads that have timed out and are still waiting. While it is nonzero, other threads skip the
     /// timed attempt.
     stalled: AtomicUsize,
+    /// The number of threads that wait in [`read_next`](Self::read_next).
+    waiting_steps: AtomicUsize,
     lanes: Lanes,
     /// Most documents never have contention, so the first grant allocates this.
     priority: OnceLock<Arc<Priority>>,
@@ -51,13 +53,7 @@ pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
 impl LockWaits {
     pub(super) fn read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
         let plain_guard = |engine| ReadLock { engine, _lane: None };
-        let wait = || {
-            assert_no_deadlock(lock, LockMode::Read);
-            self.lock(
-                |timeout| self.try_read_for(lock, timeout),
-                || self.overtake(lock, None).unwrap_or_else(|| plain_guard(lock.read())),
-            )
-        };
+        let wait = || self.wait_to_read(lock);
         // Readers that have given way read together. One that queued behind the task would end its next priority early.
         let join_readers = || {
             self.lock(
@@ -66,6 +62,30 @@ impl LockWaits {
             )
         };
         self.with_priority(lock.try_read().map(plain_guard), wait, join_readers, Duration::ZERO)
+    }
+
+    /// Takes a read lock after one update of each waiting writer, for a step of an index or a snapshot. The step gives way to no
+    /// link, because a longer turn of the writers would need a longer step.
+    pub(in crate::net) fn read_next<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
+        lock.try_read().map(|engine| ReadLock { engine, _lane: None }).unwrap_or_else(|| {
+            self.waiting_steps.fetch_add(1, Ordering::Relaxed);
+            let engine = self.wait_to_read(lock);
+            self.waiting_steps.fetch_sub(1, Ordering::Relaxed);
+            engine
+        })
+    }
+
+    /// Returns whether a writer must hand the lock over after its update.
+    pub(in crate::net) fn has_waiting_steps(&self) -> bool {
+        self.waiting_steps.load(Ordering::Relaxed) > 0
+    }
+
+    fn wait_to_read<'a, M: ?Sized>(&'a self, lock: &'a RwLock<M>) -> ReadLock<'a, M> {
+        assert_no_deadlock(lock, LockMode::Read);
+        self.lock(
+            |timeout| self.try_read_for(lock, timeout),
+            || self.overtake(lock, None).unwrap_or_else(|| ReadLock { engine: lock.read(), _lane: None }),
+        )
     }
 
     pub(super) fn write<'a, M: ?Sized>(&self, lock: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {

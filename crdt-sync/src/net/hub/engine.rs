@@ -90,8 +90,8 @@ impl Loaded {
         let effects = self.collect_effects(hub, erase_type(&mut engine), now);
 
         match unlock {
-            Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
-            Unlock::Fast => drop(engine),
+            Unlock::Fast if !self.waits.has_waiting_steps() => drop(engine),
+            Unlock::Fast | Unlock::Fair => RwLockWriteGuard::unlock_fair(engine),
         }
         self.perform(hub, &effects);
         result

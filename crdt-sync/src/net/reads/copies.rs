@@ -8,9 +8,13 @@ use crdt_core::clock::CausalContext;
 use crdt_core::{Backlog, Crdt, Delta, Doc};
 use parking_lot::Mutex;
 
+use super::pace::Pace;
 use crate::net::document::typed::Document;
 use crate::net::replicated::Replicated;
 use crate::proto::document::Follower;
+
+/// A step copies at least this many entries.
+const MIN_STEP_LEN: usize = 512;
 
 /// The latest copy of a document, and the one before it.
 pub(in crate::net) struct Copies<T: Crdt> {
@@ -21,12 +25,14 @@ pub(in crate::net) struct Copies<T: Crdt> {
 
 struct DocCopy<T: Crdt> {
     doc: Arc<Doc<T>>,
-    unread: Arc<Unread>,
+    unread: Arc<Mutex<Unread>>,
 }
 
 /// The dots in which a copy differs from the document.
-#[derive(Default)]
-struct Unread(Mutex<Backlog>);
+struct Unread {
+    dots: Backlog,
+    pace: Pace,
+}
 
 impl<T: Crdt> Default for Copies<T> {
     fn default() -> Self {
@@ -38,7 +44,7 @@ impl<T: Replicated> Copies<T> {
     /// Returns a state that the document has had during this call.
     pub(in crate::net) fn latest(&mut self, document: &Document<T>) -> Arc<Doc<T>> {
         // A merge notes its dots before it changes the document, so this test needs no lock of the document.
-        if let Some(copy) = self.latest.as_ref().filter(|copy| copy.unread.0.lock().is_empty()) {
+        if let Some(copy) = self.latest.as_ref().filter(|copy| copy.unread.lock().dots.is_empty()) {
             return copy.doc.clone();
         }
         let previous = self.previous.take();
@@ -57,33 +63,29 @@ impl<T: Replicated> Copies<T> {
 
 impl<T: Replicated> DocCopy<T> {
     fn new(document: &Document<T>) -> Self {
-        let unread = Arc::new(Unread::default());
+        let unread = Arc::new(Mutex::new(Unread { dots: Backlog::default(), pace: Pace::new(MIN_STEP_LEN) }));
         document.add_follower(unread.clone());
         Self { doc: Arc::new(document.loaded.read_lock(&document.engine).doc().empty_copy()), unread }
     }
 
     fn catch_up(&mut self, document: &Document<T>) {
         loop {
-            let (delta, is_last) = self.next_step(document);
             // `is_shared` has seen no reference, but a reader may have upgraded a `Weak` since.
-            let Some(doc) = Arc::get_mut(&mut self.doc) else {
+            let Some(copy) = Arc::get_mut(&mut self.doc) else {
                 *self = Self::new(document);
                 continue;
             };
-            doc.merge(delta);
+            let engine = document.loaded.waits.read_next(&document.engine);
+            let mut unread = self.unread.lock();
+            let delta = unread.take(engine.doc());
+            let is_last = unread.dots.is_empty();
+            let _throttling = unread.pace.must_throttle(0).then_some(engine);
+            drop(unread);
+            copy.merge(delta);
             if is_last {
                 return;
             }
         }
-    }
-
-    /// Returns a part of the difference, and whether it completes the state in which it was read.
-    fn next_step(&self, document: &Document<T>) -> (Delta<T>, bool) {
-        let engine = document.loaded.read_lock(&document.engine);
-        let mut backlog = self.unread.0.lock();
-        let len = backlog.begin_step(usize::MAX);
-        let dots = backlog.take(engine.doc(), len);
-        (engine.doc().restricted_to(&dots), backlog.is_empty())
     }
 
     fn is_shared(&self) -> bool {
@@ -91,14 +93,27 @@ impl<T: Replicated> DocCopy<T> {
     }
 }
 
-impl<T: Crdt> Follower<T> for Unread {
+impl Unread {
+    /// Returns the next part of the difference.
+    fn take<T: Crdt>(&mut self, doc: &Doc<T>) -> Delta<T> {
+        let dots = self.dots.take(doc, self.pace.begin_step());
+        if self.dots.is_empty() {
+            self.pace.finish();
+        }
+        doc.restricted_to(&dots)
+    }
+}
+
+impl<T: Crdt> Follower<T> for Mutex<Unread> {
     fn note(&self, _doc: &Doc<T>, delta: &Delta<T>) {
-        let mut backlog = self.0.lock();
-        backlog.add(&delta.live());
-        backlog.add(delta.dead());
+        let mut unread = self.lock();
+        let live = delta.live();
+        unread.dots.add(&live);
+        unread.dots.add(delta.dead());
+        unread.pace.count_arrivals(live.len().saturating_add(delta.dead().runs() as u64));
     }
 
     fn note_entries(&self, dots: &CausalContext) {
-        self.0.lock().add(dots);
+        self.lock().dots.add(dots);
     }
 }

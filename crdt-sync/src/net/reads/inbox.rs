@@ -1,5 +1,6 @@
 //! The part of an index that a merge writes to. It calls no closure of the application.
 
+use std::collections::VecDeque;
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -9,7 +10,13 @@ use crdt_core::{Backlog, Crdt, Delta, Doc};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::pace::Pace;
 use crate::proto::document::Follower;
+
+/// A step sorts at least this many keys. With a million records, that takes about a millisecond.
+const MIN_STEP_LEN: usize = 128;
+/// Dots become keys until this many are listed. The dot of an overwrite then finds its key listed, and costs no second sort.
+const MAX_KEYS_AHEAD: usize = 8_192;
 
 pub(super) struct Inbox<T: Crdt, M: Indexable> {
     pub(super) field: Field<T, M>,
@@ -24,13 +31,19 @@ pub(super) struct Unread<K> {
     pub(super) dots: Backlog,
     /// The key of a removed entry is listed before the merge, while it is still known.
     keys: Keyed<K, ()>,
-    /// The slots of `keys`.
-    slots: Vec<u32>,
+    /// The slots of `keys`, oldest first.
+    slots: VecDeque<u32>,
+    pub(super) pace: Pace,
 }
 
 impl<T: Crdt, M: Indexable> Inbox<T, M> {
     pub(super) fn new(field: Field<T, M>, wake: Arc<Notify>) -> Self {
-        let unread = Unread { dots: Backlog::default(), keys: Keyed::default(), slots: Vec::new() };
+        let unread = Unread {
+            dots: Backlog::default(),
+            keys: Keyed::default(),
+            slots: VecDeque::new(),
+            pace: Pace::new(MIN_STEP_LEN),
+        };
         Self { field, unread: Mutex::new(unread), wake }
     }
 }
@@ -43,16 +56,17 @@ impl<K: Hash + Eq + Clone> Unread<K> {
         len: usize,
         read: impl Fn(&K) -> R,
     ) -> Vec<(K, R)> {
-        if self.slots.len() < len {
+        if self.slots.len() < len.max(MAX_KEYS_AHEAD) {
             let dots = self.dots.take(doc, len);
             doc.for_each_key(field, &dots, &mut |key| self.add_key(key));
         }
-        let start = self.slots.len().saturating_sub(len);
+        let end = self.slots.len().min(len);
         // The keys leave only afterwards, so that a panic in `read` loses none.
-        let results: Vec<R> = self.slots[start..].iter().map(|slot| read(self.keys.get(*slot).0)).collect();
-        let taken = self.slots.drain(start..).map(|slot| self.keys.take(slot).0).zip(results).collect();
-        if self.slots.is_empty() {
-            self.slots = Vec::new();
+        let results: Vec<R> = self.slots.range(..end).map(|slot| read(self.keys.get(*slot).0)).collect();
+        let taken = self.slots.drain(..end).map(|slot| self.keys.take(slot).0).zip(results).collect();
+        if self.is_empty() {
+            self.slots = VecDeque::new();
+            self.pace.finish();
         }
         taken
     }
@@ -63,7 +77,7 @@ impl<K: Hash + Eq + Clone> Unread<K> {
 
     fn add_key(&mut self, key: &K) {
         if self.keys.head(key).is_none() {
-            self.slots.push(self.keys.add_lacking(key.clone(), ()));
+            self.slots.push_back(self.keys.add_lacking(key.clone(), ()));
         }
     }
 }
@@ -73,9 +87,10 @@ impl<T: Crdt, M: Indexable<Key: Send>> Follower<T> for Inbox<T, M> {
         let mut unread = self.unread.lock();
         let listed = unread.slots.len();
         doc.for_each_key(&self.field, delta.dead(), &mut |key| unread.add_key(key));
-        let added_keys = unread.slots.len() - listed;
-        unread.dots.count_arrivals(added_keys);
-        unread.dots.add(&delta.live());
+        let removed_keys = (unread.slots.len() - listed) as u64;
+        let live = delta.live();
+        unread.dots.add(&live);
+        unread.pace.count_arrivals(live.len().max(removed_keys));
         self.wake.notify_one();
     }
 

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crdt_core::Backlog;
 use crdt_core::view::{Field, Indexable};
 use parking_lot::{RwLock, RwLockWriteGuard};
 
@@ -31,8 +30,8 @@ use crate::proto::machine::Machine;
 
 /// The task yields after this many steps.
 const STEPS_PER_ROUND: usize = 8;
-/// If nobody waits for the index, it rather falls behind than takes longer steps.
-const MAX_BACKGROUND_STEP_LEN: usize = 8 * Backlog::STEP_LEN;
+/// If nobody waits for the index, it throttles writers only beyond this debt. That bounds the work of the next query.
+const BACKGROUND_TOLERANCE: usize = 4_096;
 /// The task waits this long for the queries, and then tries again in its next round.
 const MAX_TASK_WAIT: Duration = Duration::from_millis(2);
 
@@ -118,7 +117,7 @@ impl<T: Replicated, M: Indexable<Key: Sortable>, I: Sortable> MapIndex<T, M, I> 
         {
             // Queries of a current index run in parallel.
             let state = self.state.read();
-            let locked = self.lock();
+            let locked = self.hold(self.document.loaded.read_lock(&self.document.engine));
             if self.is_current(&state.rows) {
                 self.with_records(&locked, &state.rows, read);
                 return Ok(());
@@ -169,7 +168,7 @@ impl<T: Replicated, M: Indexable<Key: Sortable>, I: Sortable> MapIndex<T, M, I> 
     }
 
     fn step(&self, state: &mut State<M::Key, M::Value, I>, goal: Goal) -> Step<'_, T> {
-        let locked = self.lock();
+        let locked = self.hold(self.document.loaded.waits.read_next(&self.document.engine));
         let now_ms = self.now_ms();
         let mut unread = self.inbox.unread.lock();
         if now_ms < state.rows.expired_until_ms {
@@ -177,17 +176,17 @@ impl<T: Replicated, M: Indexable<Key: Sortable>, I: Sortable> MapIndex<T, M, I> 
             state.rows.expired_until_ms = 0;
             unread.dots.add(&locked.engine.doc().context());
         }
-        let len =
-            unread.dots.begin_step(if goal == Goal::Read { usize::MAX } else { MAX_BACKGROUND_STEP_LEN });
+        let len = unread.pace.begin_step();
         let map = self.inbox.field.of(locked.engine.doc());
         let changes = unread.take((locked.engine.doc(), &self.inbox.field), len, |key| self.row_of(map, key));
         let is_drained = unread.is_empty();
+        let keeps_lock = match goal {
+            Goal::Read => is_drained || unread.pace.must_throttle(0),
+            Goal::Background => unread.pace.must_throttle(BACKGROUND_TOLERANCE),
+        };
         drop(unread);
 
-        // Sorting is the larger part of the work, and needs no document. But a writer that outpaces the index must wait for it,
-        // or the reader would never find the index current.
-        let is_outpaced = len > 2 * Backlog::STEP_LEN;
-        let locked = (goal == Goal::Read && (is_drained || is_outpaced)).then_some(locked);
+        let locked = keeps_lock.then_some(locked);
         state.apply(changes, now_ms, len);
         if !is_drained || state.rows.first_expired(now_ms).is_some() {
             return Step::Behind;
@@ -219,8 +218,7 @@ impl<T: Replicated, M: Indexable<Key: Sortable>, I: Sortable> MapIndex<T, M, I> 
         read(&Records { rows, value_of: &|key| Some(map.record(key)?.0) });
     }
 
-    fn lock(&self) -> Locked<'_, T> {
-        let engine = self.document.loaded.read_lock(&self.document.engine);
+    fn hold<'a>(&self, engine: ReadLock<'a, Machine<Typed<T>>>) -> Locked<'a, T> {
         Locked { engine, _held: HeldLock::new(&self.document.engine, LockMode::Read) }
     }
 

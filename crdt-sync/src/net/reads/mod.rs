@@ -7,6 +7,7 @@
 //! - `window`: the part of an index that a query selects
 //! - `rows`: the sort keys and deadlines of one index
 //! - `range_watches`: the watches of one index, and which of them a change concerns
+//! - `pace`: the length of steps, and the throttling of writers
 //! - `inbox`: the keys whose rows may be outdated
 //! - `index`: keeps the rows up to date
 //! - `copies`: keeps the copies for snapshots up to date
@@ -14,6 +15,7 @@
 pub(super) mod copies;
 mod inbox;
 pub(super) mod index;
+mod pace;
 pub(super) mod range_watches;
 pub(super) mod rows;
 mod sorted_slots;
