@@ -255,3 +255,19 @@ proptest! {
         check_kept_editors(&toggles);
     }
 }
+
+#[test]
+fn a_removed_map_is_empty_even_if_the_edit_saw_a_value_behind_a_tombstone() {
+    let mut here = Doc::<OrMap<u8, LwwMap<u8, u8>>>::new();
+    let mut there = here.clone();
+    let _ = here.update(&mut replica(1), |maps| maps.entry(&0).insert(1, 1));
+    let observed = here.observe();
+    here.merge(there.update(&mut replica(2), |maps| maps.entry(&0).remove(&1)));
+    assert!(here.is_empty(), "the removal wins");
+    let _ = here.update_observed(&mut replica(3), &observed, |maps| {
+        let map = maps.entry(&0);
+        assert_eq!(map.len(), 1);
+        maps.remove(&0);
+        assert_eq!((map.len(), map.keys()), (0, vec![]));
+    });
+}
