@@ -38,16 +38,20 @@ impl Scan {
         }
     }
 
-    /// Visits the remaining ones of a struct's `count` fields, by index.
+    /// Visits the remaining ones of a struct's `count` fields, by index. They are free, because a page counts keys and items.
     #[inline]
     pub fn fields(&mut self, count: u32, mut visit: impl FnMut(u32, &mut Self)) {
-        self.children(|index| (index < count).then_some((index, ())), |index, (), scan| visit(index, scan));
+        self.children(
+            0,
+            |index| (index < count).then_some((index, ())),
+            |index, (), scan| visit(index, scan),
+        );
     }
 
     /// Visits the first slot and payload of each remaining key.
     #[inline]
     pub(crate) fn keys<K, P>(&mut self, keys: &Keyed<K, P>, visit: impl FnMut(u32, &P, &mut Self)) {
-        self.children(|from| keys.next_head(from).map(|(slot, _, payload)| (slot, payload)), visit);
+        self.children(1, |from| keys.next_head(from).map(|(slot, _, payload)| (slot, payload)), visit);
     }
 
     /// Returns whether the page has ended inside the value that was just visited.
@@ -59,10 +63,11 @@ impl Scan {
         self.state == State::Complete
     }
 
-    /// `next` returns the first child whose number is at least its argument.
+    /// `next` returns the first child whose number is at least its argument. Each child takes `cost` from the budget.
     #[inline]
     fn children<C>(
         &mut self,
+        cost: usize,
         next: impl Fn(u32) -> Option<(u32, C)>,
         mut visit: impl FnMut(u32, C, &mut Self),
     ) {
@@ -72,10 +77,10 @@ impl Scan {
             // The way back to the position is free, so that each page makes progress.
             if Some(number) == resumed {
                 visit(number, child, self);
-            } else if self.budget > 0 {
+            } else if self.budget >= cost {
                 // The rest of the path belongs to the resumed child, which may be gone.
                 self.path.clear();
-                self.budget -= 1;
+                self.budget -= cost;
                 visit(number, child, self);
             } else {
                 self.path.clear();

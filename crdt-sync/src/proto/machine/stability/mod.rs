@@ -165,7 +165,9 @@ impl Machine {
             self.stability.stable = Some(stable);
             return BATCH_INTERVAL;
         }
-        if !self.count_expired(now) || !self.count_tombstones(now) {
+        // A new census must not interrupt the count that follows the last one.
+        let has_census = self.is_counting_tombstones() || self.count_expired(now);
+        if !has_census || !self.count_tombstones(now) {
             return BATCH_INTERVAL;
         }
         self.track_absences(now);

@@ -49,6 +49,10 @@ impl Machine {
         self.stability.tombstones.insert(paged).has_ended
     }
 
+    pub(super) fn is_counting_tombstones(&self) -> bool {
+        self.stability.tombstones.as_ref().is_some_and(|paged| !paged.has_ended)
+    }
+
     /// Returns whether a round could free tombstones: any, or some of those that the failover watches.
     pub(super) fn has_tombstones(&self, watched: Option<&CausalContext>) -> bool {
         let doc = self.state.doc();
