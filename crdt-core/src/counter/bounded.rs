@@ -202,6 +202,7 @@ impl Crdt for BoundedCounter {
 
     const HAS_RIGHTS: bool = true;
     const HAS_STAMPS: bool = false;
+    const COLLECTION_DEPTH: u32 = 0;
 
     fn take_in(&mut self, at: &mut At<'_>, dot: LocalDot, entry: RightsEntry) {
         self.records.add(Record::new(at.ids().id(dot.replica()), dot, entry));

@@ -157,7 +157,7 @@ impl<T: Crdt> Doc<T> {
             self.has_all_causes = false;
             self.index.add_ended(&CausalContext::packed_from(&sets[..idle]));
         }
-        if self.index.should_repack() {
+        if self.index.should_repack(T::COLLECTION_DEPTH) {
             self.repack();
         }
     }

@@ -21,8 +21,8 @@ use crate::view::LocalDot;
 /// A document that never had more live entries than this is not repacked, because it would free little
 /// memory.
 const MIN_REPACK_PEAK: usize = 1_024;
-/// A document with more live entries is not repacked for its holes, because its readers would wait for milliseconds. Its
-/// pages, blocks and hash tables shrink by themselves.
+/// A document of flat sets and maps is not repacked for its holes if it has more live entries, because its readers would wait
+/// for milliseconds. Its pages, blocks and hash tables shrink by themselves.
 const MAX_REPACK_LIVE: usize = 2_048;
 /// The minimum number of idle replicas (those without entries) that triggers a repack.
 pub(super) const MIN_IDLE_REPLICAS: usize = 64;
@@ -266,14 +266,15 @@ impl<S: Copy> Index<S> {
             + self.cache.as_ref().map_or(0, |crowd| crowd.heap_bytes())
     }
 
-    /// Returns whether a repack is worth its cost: few entries are left and they are under a quarter of the peak, or
-    /// many replicas have none.
+    /// Returns whether a repack is worth its cost: fewer than a quarter of the entries are left, or many replicas
+    /// have none. See [`Crdt::COLLECTION_DEPTH`](crate::view::Crdt::COLLECTION_DEPTH) for `depth`.
     ///
     /// A repack visits every entry, but the cost is amortized: at most one entry per three preceding removals, or two
     /// entries per replica that leaves the id table.
     #[inline]
-    pub(super) fn should_repack(&mut self) -> bool {
-        let is_sparse = self.peak > MIN_REPACK_PEAK && self.live < MAX_REPACK_LIVE.min(self.peak / 4);
+    pub(super) fn should_repack(&mut self, depth: u32) -> bool {
+        let is_needed = depth > 1 || self.live < MAX_REPACK_LIVE;
+        let is_sparse = is_needed && self.peak > MIN_REPACK_PEAK && self.live < self.peak / 4;
         is_sparse || (self.replicas.len() >= MIN_IDLE_REPLICAS && self.has_many_idle())
     }
 

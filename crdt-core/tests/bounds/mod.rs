@@ -19,6 +19,7 @@ mod samples;
 mod short_lists;
 mod starts;
 mod text;
+mod thinning;
 
 use heap::allocated_bytes;
 #[cfg(feature = "exhaustive")]

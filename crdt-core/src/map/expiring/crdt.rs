@@ -28,6 +28,7 @@ impl<K: Hash + Eq + Clone + 'static, V: Reset> Crdt for ExpiringMap<K, V> {
     // An edit needs the clock for its deadlines, even if the values have no timestamps.
     const HAS_STAMPS: bool = true;
     const HAS_EXPIRY: bool = true;
+    const COLLECTION_DEPTH: u32 = V::COLLECTION_DEPTH + 1;
 
     fn lifetimes<'a>(&'a self, (slot, inner): Self::Slot, each: &mut dyn FnMut(&'a Lifetime)) {
         let (_, record) = self.records.values.get(slot);
