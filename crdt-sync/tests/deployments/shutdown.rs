@@ -392,3 +392,17 @@ fn a_node_departs_again_after_a_link_that_began_during_its_shutdown() {
         });
     }
 }
+
+#[test]
+fn a_shutdown_waits_until_a_peer_has_accepted_a_new_named_document() {
+    simulate(1, async |_| {
+        let server = builder::<App>(0).start().await.unwrap();
+        let tool = builder::<App>(1).start().await.unwrap();
+        pass(3).await;
+        let named = server.host().open::<App>("named").await.unwrap();
+        pass(3).await;
+        tool.host().open::<App>("named").await.unwrap().update(|app| app.hits.add(1)).unwrap();
+        assert!(tool.shutdown().await);
+        assert_eq!(named.read(|app| app.hits.value()), Ok(1));
+    });
+}
