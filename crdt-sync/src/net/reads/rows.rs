@@ -86,20 +86,19 @@ impl<K: Hash + Ord, I: Ord> Rows<K, I> {
 
     fn remove(&mut self, slot: u32, touch: &mut Touch<'_, K, I>) {
         self.set_deadline(slot, NEVER);
-        let position = position_in(&self.by_key, slot);
-        touch(position.0, position.1);
-        self.by_sort_key.remove(slot, |other| position_in(&self.by_key, other) < position);
-        self.by_key.take(slot);
+        self.by_sort_key.remove(slot);
+        let (key, row) = self.by_key.take(slot);
+        touch(&row.sort_key, &key);
     }
 
     fn set_deadline(&mut self, slot: u32, deadline_ms: u64) {
         let rank = |slot| (self.by_key.get(slot).1.deadline_ms, slot);
-        let old = rank(slot);
-        if old.0 == deadline_ms {
+        let (old_ms, _) = rank(slot);
+        if old_ms == deadline_ms {
             return;
         }
-        if old.0 != NEVER {
-            self.by_deadline.remove(slot, |other| rank(other) < old);
+        if old_ms != NEVER {
+            self.by_deadline.remove(slot);
         }
         if deadline_ms != NEVER {
             self.by_deadline.insert(slot, |other| rank(other) < (deadline_ms, slot));
