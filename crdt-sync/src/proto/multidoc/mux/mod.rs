@@ -591,6 +591,11 @@ impl<P: Clone> Mux<P> {
         self.next_number.is_multiple_of(2)
     }
 
+    /// Returns whether a document has a substream that is open, or closing and to be opened again.
+    pub(crate) fn is_open_or_reopening(&self, name: &str) -> bool {
+        self.is_open(name) || self.substreams.get(name).is_some_and(|substream| substream.reopen.is_some())
+    }
+
     /// Returns whether this side takes part in a substream.
     pub(crate) fn is_open(&self, name: &str) -> bool {
         self.substreams.get(name).is_some_and(|substream| substream.ours == HalfState::Open)
