@@ -22,6 +22,7 @@ mod overwrites;
 mod plain_types;
 mod released;
 mod required;
+mod saves;
 mod set_from;
 mod size;
 mod spellings;
