@@ -43,10 +43,13 @@ fn numbers() -> Doc<LwwMap<u8, Value>> {
 
 /// Saves a document, and returns the number of values that it read back. A clone has checked nothing yet.
 fn save(doc: &Doc<LwwMap<u8, Value>>) -> usize {
-    let expected = doc.clone().encode().unwrap();
-    assert_eq!(*Doc::<LwwMap<u8, Value>>::decode(&expected, &Limits::default()).unwrap(), **doc);
+    let expected = doc.clone().encode().expect("all values survive");
+    assert_eq!(
+        *Doc::<LwwMap<u8, Value>>::decode(&expected, &Limits::default()).expect("a save is valid"),
+        **doc
+    );
     READS.set(0);
-    assert_eq!(doc.encode().unwrap(), expected);
+    assert_eq!(doc.encode().expect("all values survive"), expected);
     READS.get()
 }
 
