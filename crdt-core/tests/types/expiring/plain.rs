@@ -133,3 +133,22 @@ fn the_bytes_of_an_lww_map_are_rejected() {
     let error = Doc::<LwwMap<u8, (u64, u16)>>::decode(&bytes, &Limits::default()).err();
     assert!(matches!(error, Some(DecodeError::OtherType { .. })), "{error:?}");
 }
+
+#[test]
+fn only_clear_keeps_a_spent_code_hidden_from_an_insertion_on_the_way() {
+    type Users = OrMap<u8, Pages>;
+    let after = |end: fn(<Users as Crdt>::Editor<'_>)| {
+        let (mut here, mut there) = (Doc::<Users>::new(), Doc::<Users>::new());
+        let issued = there.update(&mut writer(1, 0), |users| users.entry(&0).insert(1, 7, ms(300)));
+        let _ = here.update(&mut writer(2, 10), |users| {
+            users.entry(&0).remove(&1);
+            users.entry(&0).insert(2, 8, ms(300));
+        });
+        let _ = here.update(&mut writer(3, 20), end);
+        here.merge(issued);
+        here.get(&0).and_then(|codes| codes.at(time(30)).get(&1).copied())
+    };
+    assert_eq!(after(|users| users.entry(&0).clear()), None);
+    // The removal of the outer key drops all that it has observed, and that includes the tombstone.
+    assert_eq!(after(|users| _ = users.remove(&0)), Some(7));
+}
