@@ -6,12 +6,13 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use crdt_core::view::Reset;
-use crdt_core::{Crdt, Doc, ExpiringMap, GCounter, GSet, LwwMap, OrMap, OrSet, RwSet};
+use crdt_core::{Crdt, Doc, ExpiringLwwMap, ExpiringMap, GCounter, GSet, List, LwwMap, OrMap, OrSet, RwSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::size::cases;
 use crate::support::replica;
+use crate::timing::{assert_linear_from, time};
 
 thread_local! {
     static KEY_CALLS: Cell<u64> = const { Cell::new(0) };
@@ -39,12 +40,14 @@ impl Clone for Key {
 trait Collection: Reset {
     fn insert(editor: &Self::Editor<'_>, key: u32);
     fn remove(editor: &Self::Editor<'_>, key: u32);
+    fn clear(editor: &Self::Editor<'_>);
+    fn retain(editor: &Self::Editor<'_>, keep: impl FnMut(u32) -> bool);
     fn len(editor: &Self::Editor<'_>) -> usize;
     fn iter<'a>(editor: &'a Self::Editor<'_>) -> Box<dyn Iterator<Item = u32> + 'a>;
 }
 
 macro_rules! collection {
-    ($type:ty, |$editor:ident, $key:ident| $insert:expr, $item:pat) => {
+    ($type:ty, |$editor:ident, $key:ident| $insert:expr, $item:pat $(, $value:pat)?) => {
         impl Collection for $type {
             fn insert($editor: &Self::Editor<'_>, $key: u32) {
                 $insert;
@@ -52,6 +55,14 @@ macro_rules! collection {
 
             fn remove(editor: &Self::Editor<'_>, key: u32) {
                 editor.remove(&Key(key));
+            }
+
+            fn clear(editor: &Self::Editor<'_>) {
+                editor.clear();
+            }
+
+            fn retain(editor: &Self::Editor<'_>, mut keep: impl FnMut(u32) -> bool) {
+                editor.retain(|key $(, $value)?| keep(key.0));
             }
 
             fn len(editor: &Self::Editor<'_>) -> usize {
@@ -67,8 +78,8 @@ macro_rules! collection {
 
 collection!(OrSet<Key>, |set, key| set.insert(Key(key)), Key(key));
 collection!(RwSet<Key>, |set, key| set.insert(Key(key)), Key(key));
-collection!(LwwMap<Key, ()>, |map, key| map.insert(Key(key), ()), (Key(key), ()));
-collection!(OrMap<Key, GCounter>, |map, key| map.entry(&Key(key)).add(1), (Key(key), _));
+collection!(LwwMap<Key, ()>, |map, key| map.insert(Key(key), ()), (Key(key), ()), _);
+collection!(OrMap<Key, GCounter>, |map, key| map.entry(&Key(key)).add(1), (Key(key), _), _);
 
 /// At linear cost, ten times the size takes ten times the calls.
 fn assert_linear_key_calls(name: &str, work: impl Fn(u32)) {
@@ -113,6 +124,93 @@ fn a_queue_in_one_update_takes_linear_work() {
     }
 }
 
+/// Fills a collection, and then empties it after each insertion of one update. A scan of dots calls no method of a key,
+/// so only the processor time shows it.
+fn assert_linear_emptying<T: Crdt>(name: &str, insert: fn(&T::Editor<'_>, u32), empty: fn(&T::Editor<'_>)) {
+    for is_observed in [false, true] {
+        assert_linear_from(100, name, |size| {
+            let size = size as u32;
+            let mut doc = Doc::<OrMap<u8, T>>::new();
+            let _ = doc.update(&mut replica(1), |all| (0..size).for_each(|key| insert(&all.entry(&0), key)));
+            let observed = is_observed.then(|| doc.observe());
+            time(|| {
+                let _ = doc.stage_with(&mut replica(2), observed.as_ref(), |all| {
+                    for round in 0..size {
+                        insert(&all.entry(&0), size / 2 + round);
+                        empty(&all.entry(&0));
+                    }
+                    assert!(all.is_empty());
+                    Ok::<_, ()>(())
+                });
+            })
+        });
+    }
+}
+
+const TTL: Duration = Duration::from_secs(600);
+
+macro_rules! emptying_takes_linear_time {
+    ($($name:ident: $type:ty, $insert:expr, $retain:expr;)+) => {$(
+        mod $name {
+            use super::*;
+
+            #[test]
+            fn a_repeated_clear_takes_linear_time() {
+                assert_linear_emptying::<$type>("clear", $insert, |all| all.clear());
+            }
+
+            #[test]
+            fn a_repeated_reset_takes_linear_time() {
+                assert_linear_emptying::<$type>("reset", $insert, <$type>::reset);
+            }
+
+            #[test]
+            fn a_repeated_retain_takes_linear_time() {
+                assert_linear_emptying::<$type>("retain", $insert, $retain);
+            }
+        }
+    )+};
+}
+
+emptying_takes_linear_time! {
+    or_set: OrSet<Key>, |set, key| set.insert(Key(key)), |set| set.retain(|_| false);
+    rw_set: RwSet<Key>, |set, key| set.insert(Key(key)), |set| set.retain(|_| false);
+    lww_map: LwwMap<Key, ()>, |map, key| map.insert(Key(key), ()), |map| map.retain(|_, _| false);
+    or_map: OrMap<Key, GCounter>, |map, key| map.entry(&Key(key)).add(1), |map| map.retain(|_, _| false);
+    expiring: ExpiringMap<Key, GCounter>, |map, key| map.insert(Key(key), TTL).add(1), |map| map.retain(|_, _| false);
+    expiring_lww: ExpiringLwwMap<Key, ()>, |map, key| map.insert(Key(key), (), TTL), |map| map.retain(|_, _| false);
+    list: List<GCounter>, |list, _| list.push().add(1), |list| list.retain(|_| false);
+}
+
+/// The search for leftovers is so cheap for each key that only a base much larger than the loop shows it.
+fn assert_clear_forgets_the_base<T: Reset>(insert: fn(&T::Editor<'_>, u32)) {
+    let [small, large] = [100, 10_000].map(|size| {
+        let mut doc = Doc::<T>::new();
+        let _ = doc.update(&mut replica(1), |all| (0..size).for_each(|key| insert(&all, key)));
+        let mut elapsed = Duration::ZERO;
+        let _ = doc.update(&mut replica(2), |all| {
+            let round = |_| {
+                insert(&all, 0);
+                T::reset(&all);
+            };
+            (0..3).for_each(round);
+            elapsed = time(|| (0..500).for_each(round));
+        });
+        elapsed
+    });
+    assert!(large < 4 * small, "{small:?} after 100 keys, and {large:?} after 10,000");
+}
+
+#[test]
+fn a_map_is_searched_for_leftovers_once_in_an_update() {
+    assert_clear_forgets_the_base::<OrMap<Key, OrSet<()>>>(|map, key| map.entry(&Key(key)).insert(()));
+}
+
+#[test]
+fn a_list_is_searched_for_leftovers_once_in_an_update() {
+    assert_clear_forgets_the_base::<List<GCounter>>(|list, _| _ = list.push());
+}
+
 #[derive(Crdt)]
 struct Gateway {
     seen: GSet<Key>,
@@ -146,6 +244,9 @@ enum Step {
     Insert(u32, u32),
     Remove(u32, u32),
     Reset,
+    Clear,
+    /// Removes the multiples of this number.
+    Retain(u32),
     /// Begins an iterator, and takes this many keys at once. The others follow at the end of the update.
     Iterate(usize),
 }
@@ -157,6 +258,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (0..KEYS, 1..20u32).prop_map(|(first, count)| Step::Insert(first, count)),
         8 => (0..KEYS, 1..40u32).prop_map(|(first, count)| Step::Remove(first, count)),
         1 => Just(Step::Reset),
+        1 => Just(Step::Clear),
+        3 => (1..5u32).prop_map(Step::Retain),
         8 => (0..30usize).prop_map(Step::Iterate),
     ];
     vec(step, 0..30)
@@ -187,6 +290,20 @@ fn check_steps<T: Collection>(steps: &[Step], is_observed: bool, omits_removed: 
                 Step::Reset => {
                     T::reset(&all);
                     model.clear();
+                }
+                Step::Clear => {
+                    T::clear(&all);
+                    model.clear();
+                }
+                Step::Retain(divisor) => {
+                    let mut asked = Vec::new();
+                    T::retain(&all, |key| {
+                        asked.push(key);
+                        key % divisor != 0
+                    });
+                    asked.sort_unstable();
+                    assert_eq!(asked, Vec::from_iter(model.iter().copied()));
+                    model.retain(|key| key % divisor != 0);
                 }
                 Step::Iterate(count) => {
                     let mut keys = T::iter(&all);
@@ -246,6 +363,23 @@ proptest! {
         check_steps::<RwSet<Key>>(&steps, is_observed, false);
         check_steps::<LwwMap<Key, ()>>(&steps, is_observed, true);
         check_steps::<OrMap<Key, GCounter>>(&steps, is_observed, false);
+    }
+
+    #[test]
+    fn each_clear_of_an_expiring_map_removes_the_keys_since_the_last_one(
+        rounds in vec(vec(0..KEYS, 0..20), 1..8),
+    ) {
+        let mut doc = Doc::<ExpiringMap<u32, GCounter>>::new();
+        let _ = doc.update(&mut replica(1), |all| (0..60).for_each(|key| all.insert(key, TTL).add(1)));
+        let _ = doc.update(&mut replica(2), |all| {
+            for keys in &rounds {
+                // A key without a value is not listed, but an edit would make it live.
+                keys.iter().for_each(|key| _ = all.insert(*key, TTL));
+                all.clear();
+                keys.iter().for_each(|key| all.edit(key).add(1));
+                assert_eq!(all.keys(), [0; 0]);
+            }
+        });
     }
 
     #[test]

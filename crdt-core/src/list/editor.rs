@@ -2,6 +2,8 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+#[cfg(not(crdt_guest))]
+use core::cell::OnceCell;
 use core::cell::RefCell;
 use core::fmt;
 
@@ -22,6 +24,9 @@ pub struct ListScratch<V: Crdt> {
     pending: RefCell<PendingOrder>,
     /// The changes inside the items, by their ids.
     values: Frozen<Dot, V::Scratch>,
+    /// The ids of the leftovers in the base, so that a loop of `clear` scans it only once.
+    #[cfg(not(crdt_guest))]
+    leftovers: OnceCell<Vec<Dot>>,
 }
 
 /// The insertions, moves and removals of the current edit.
@@ -52,7 +57,12 @@ struct NewPosition {
 
 impl<V: Crdt> Default for ListScratch<V> {
     fn default() -> Self {
-        Self { pending: RefCell::default(), values: Frozen::default() }
+        Self {
+            pending: RefCell::default(),
+            values: Frozen::default(),
+            #[cfg(not(crdt_guest))]
+            leftovers: OnceCell::new(),
+        }
     }
 }
 
@@ -392,7 +402,11 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     where
         V: Reset,
     {
-        for (item, _) in self.base.into_iter().flat_map(List::leftovers) {
+        let leftovers = self.base.into_iter().flat_map(List::leftovers).map(|(item, _)| item);
+        // A browser client has no loops in its edits, and its module is smaller without the list.
+        #[cfg(not(crdt_guest))]
+        let leftovers = self.scratch.leftovers.get_or_init(|| leftovers.collect()).iter().copied();
+        for item in leftovers {
             if self.index_of(item).is_none() {
                 V::reset(&self.item(item));
                 self.with_pending(|pending| self.supersede_moves(pending, item));

@@ -149,7 +149,7 @@ impl<'a, K: Hash + Eq + Clone, V: Reset> ExpiringMapEditor<'a, K, V> {
     /// `read`, and remove them with `Node::update_each`.
     pub fn clear(&self) {
         // A key with an empty value counts too, because a concurrent edit can make it live again.
-        self.records.for_each_stored_key(|key| {
+        self.records.sweep(|key| {
             if self.records.peek(key, |record| record.lifetime.deadline()).is_some() {
                 self.remove(key);
             }

@@ -7,13 +7,16 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
-use core::cell::{Cell, RefCell};
+use alloc::vec::Vec;
+use core::cell::{Cell, OnceCell, RefCell};
 use core::hash::Hash;
 use core::iter::from_fn;
 
 use super::scratch::KeyScratch;
 use super::{OrMap, OrMapEditor};
 use crate::growth::MANY;
+#[cfg(feature = "derive")]
+use crate::sort;
 use crate::view::{ChangedKeys, Crdt, FIRST_NEW, Native, Probe, Skips, Tx};
 
 /// A browser client has no loops in its edits, and its module is smaller without the tracker.
@@ -34,6 +37,15 @@ pub(super) struct Tracker {
     /// Each change of a key's presence, by position and version. An iterator reads the entries up to its own version.
     history: RefCell<BTreeMap<(u32, u64), bool>>,
     skips: RefCell<Skips>,
+    /// The slots of the leftovers in the base.
+    leftovers: OnceCell<Vec<u32>>,
+    /// Whether the edit has removed the unreadable keys.
+    has_removed_unreadable: Cell<bool>,
+    /// Whether the edit has begun a [sweep](OrMapEditor::sweep).
+    #[cfg(feature = "derive")]
+    has_swept: Cell<bool>,
+    /// The positions that may have changed since the last sweep, which can repeat. `None` stands for all.
+    unswept: RefCell<Option<Vec<u32>>>,
 }
 
 impl Tracker {
@@ -119,9 +131,36 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
         Some(self.tracker())
     }
 
-    /// Iterates over the keys that the map has at this call, by the cheaper method.
+    /// Returns the slots of the leftovers in the base, or `None` if the caller should scan the keys instead.
+    pub(super) fn tracked_leftovers(&self) -> Option<&'a [u32]> {
+        let base = self.base.filter(|base| IS_TRACKING && is_worth_tracking(base.values.len()))?;
+        Some(self.tracker().leftovers.get_or_init(|| base.leftover_slots().collect()))
+    }
+
+    /// Records the removal of the unreadable keys, and returns whether it is still due.
+    pub(super) fn must_remove_unreadable(&self) -> bool {
+        !IS_TRACKING || !self.tracker().has_removed_unreadable.replace(true)
+    }
+
+    /// Works like `for_each_stored_key`, but may omit the keys that have not changed since the last call.
+    #[cfg(feature = "derive")]
+    pub(in crate::map) fn sweep(&self, each: impl FnMut(&'a K)) {
+        let is_large = IS_TRACKING && is_worth_tracking(self.stored_len() + self.scratches().len());
+        // A single sweep is cheaper than tracking.
+        if is_large && self.tracker().has_swept.replace(true) {
+            self.refresh(self.tracker());
+            if let Some(mut positions) = self.tracker().unswept.replace(Some(Vec::new())) {
+                sort::ascending(&mut positions);
+                positions.dedup();
+                return positions.into_iter().map(|position| self.key_at(position)).for_each(each);
+            }
+        }
+        self.for_each_stored_key(each);
+    }
+
+    /// Iterates over the keys that the map has at this call, with their positions, by the cheaper method.
     #[cfg_attr(crdt_guest, expect(dead_code, reason = "a browser client always scans"))]
-    pub(super) fn tracked_or_scanned_keys(&self) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+    pub(super) fn tracked_or_scanned_keys(&self) -> impl Iterator<Item = (u32, &'a K)> + use<'a, K, V> {
         let tracker = self.tracker_for_repeated_scan(self.stored_len() + self.scratches().len());
         let mut tracked = tracker.map(|tracker| self.tracked_keys(tracker));
         let mut scanned = if tracked.is_some() { None } else { Some(self.scan_keys()) };
@@ -132,7 +171,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
     }
 
     /// Iterates over the keys that the map has at this call. The tracker must be refreshed.
-    fn tracked_keys(&self, tracker: &'a Tracker) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+    fn tracked_keys(&self, tracker: &'a Tracker) -> impl Iterator<Item = (u32, &'a K)> + use<'a, K, V> {
         let base = self.base;
         let scratches = self.scratches();
         let end = FIRST_NEW + scratches.len() as u32;
@@ -152,7 +191,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
                 return Probe::Next(position + 1);
             }
             let key = stored.or_else(|| scratches.key_at((position - FIRST_NEW) as usize));
-            Probe::Found(key.expect("a position has a key"))
+            Probe::Found((position, key.expect("a position has a key")))
         };
         let mut position = 0;
         from_fn(move || tracker.skips.borrow_mut().next(version, &mut position, probe))
@@ -167,6 +206,11 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
                 len: Cell::new(self.base.map_or(0, OrMap::len)),
                 history: RefCell::default(),
                 skips: RefCell::default(),
+                leftovers: OnceCell::new(),
+                has_removed_unreadable: Cell::new(false),
+                #[cfg(feature = "derive")]
+                has_swept: Cell::new(false),
+                unswept: RefCell::new(None),
             })
         };
         self.scratch.tracker.get_or_init(|| Native::new(new))
@@ -191,15 +235,22 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
             }
         }
         for position in changed.into_iter().flatten() {
-            let key = match position.checked_sub(FIRST_NEW) {
-                Some(index) => scratches.key_at(index as usize),
-                None => self.base.map(|base| base.values.get(position).0),
-            };
-            self.look_at(tracker, position, key.expect("a position has a key"));
+            self.look_at(tracker, position, self.key_at(position));
         }
     }
 
+    fn key_at(&self, position: u32) -> &'a K {
+        let key = match position.checked_sub(FIRST_NEW) {
+            Some(index) => self.scratches().key_at(index as usize),
+            None => self.base.map(|base| base.key_at(position)),
+        };
+        key.expect("a position has a key")
+    }
+
     fn look_at(&self, tracker: &Tracker, position: u32, key: &K) {
+        if let Some(unswept) = &mut *tracker.unswept.borrow_mut() {
+            unswept.push(position);
+        }
         let version = self.tx.version();
         let is_present = self.contains_key(key);
         if is_present == tracker.was_present(self.base, position, version) {
