@@ -2,12 +2,14 @@
 //!
 //! This file states commutativity, associativity and idempotence for the five basic types. `kit/laws.rs` checks each
 //! [`Law`](crdt_core::laws::Law) for more types, with deltas that are lost, repeated and reordered. Replicas can agree on a
-//! wrong value, so `kit/values.rs` compares their values with specifications.
+//! wrong value, so `kit/values.rs` compares their values with specifications. `model/` compares the five
+//! types with a model that fits on one page.
 //!
 //! The histories are the same in each run. `PROPTEST_RNG_SEED` selects others, and `PROPTEST_CASES` sets their number.
 //! `bash .ci/full laws` draws a seed.
 
 mod kit;
+mod model;
 mod size;
 
 use crdt_core::clock::Clock;
