@@ -99,7 +99,7 @@ name = "mixed"
 path = "$ROOT/crdt-sync/tests/sim/order/engines/mixed.rs"
 
 [dependencies]
-crdt-core = { path = "$ROOT/crdt-core", default-features = false }
+crdt-core = { path = "$ROOT/crdt-core", default-features = false, features = ["json"] }
 crdt-sync = { path = "$ROOT/crdt-sync", default-features = false }
 released-core = { package = "crdt-core", path = "$BUILT/$LAST/sources/crdt-core", default-features = false }
 released-sync = { package = "crdt-sync", path = "$BUILT/$LAST/sources/crdt-sync", default-features = false }

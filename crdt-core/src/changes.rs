@@ -12,7 +12,7 @@ use once_cell::race::OnceBox;
 use crate::clock::CausalContext;
 use crate::doc::{Delta, Doc, Journal};
 use crate::dot::Dot;
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 use crate::json::{JsonEntry, Touched};
 use crate::sort;
 #[cfg(feature = "derive")]
@@ -30,7 +30,7 @@ use crate::view::Crdt;
 /// | `OrMap`, `LwwMap`, the expiring maps, `RwSet` | a pair of the key and the rest |
 /// | `OrSet`, `GSet` | the element |
 /// | `List` | a [`ListEntry`](crate::entry::ListEntry), with the id of its item |
-/// | `Text`, `Json` | an argument for `text` or `json`, which need the feature `derive` |
+/// | `Text`, `Json` | an argument for `text` or `json`, which need the features `derive` and `json`, respectively |
 /// | counters, registers, flags | only the payload |
 ///
 /// Every path whose value changed has an entry here, including after a removal. The value at a listed path can also be
@@ -158,7 +158,7 @@ impl<T: Crdt> Changes<T> {
     }
 
     /// Returns the changed paths of one [`Json`](crate::Json), as a tree. `pick` selects its entries.
-    #[cfg(feature = "derive")]
+    #[cfg(feature = "json")]
     pub fn json<'a>(&'a self, pick: impl FnMut(Dot, &'a T::Entry) -> Option<&'a JsonEntry>) -> Touched {
         let mut root = Touched::default();
         for (dot, entry, is_added) in self.select_entries(pick) {

@@ -7,7 +7,7 @@ use core::hash::Hash;
 
 use crate::counter::{BoundedCounter, GCounter, PnCounter};
 use crate::flag::{DwFlag, EwFlag};
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 use crate::json::Json;
 use crate::list::List;
 use crate::map::{LwwMap, OrMap};
@@ -55,7 +55,7 @@ equal! {
     [V: PartialEq] List<V>: |one, other| one.iter().eq(other.iter());
 }
 
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 equal! {
     [] Json: |one, other| one.value() == other.value();
 }
@@ -77,5 +77,5 @@ impl<K: Hash + Eq> Eq for RwSet<K> {}
 impl<K: Hash + Eq, V: Eq> Eq for LwwMap<K, V> {}
 impl<K: Hash + Eq, V: Crdt + Eq> Eq for OrMap<K, V> {}
 impl<V: Eq> Eq for List<V> {}
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 impl Eq for Json {}

@@ -6,7 +6,7 @@ use quote::{format_ident, quote};
 use crate::expand::{companion_names, editor_generics, field_parts};
 use crate::parse::{Struct, display_name};
 
-/// Implements `SetFrom` for the editor if the editors of all fields have it.
+/// Implements `SetFrom` for the editor if the editors of all fields have it. The trait needs the feature `json`.
 pub(crate) fn set_from(input: &Struct) -> TokenStream {
     let Struct { krate, is_tuple, .. } = input;
     let generics = editor_generics(input, &quote!(#krate::json::SetFrom));
@@ -20,7 +20,7 @@ pub(crate) fn set_from(input: &Struct) -> TokenStream {
     let values: Vec<_> = (0..fields.len()).map(|at| format_ident!("__value{at}")).collect();
     let value = quote!(#krate::json::Value);
     let error = quote!(#krate::json::Error);
-    quote! {
+    let implementation = quote! {
         #[automatically_derived]
         impl #impls #krate::json::SetFrom for #editor #types #bounds {
             fn set_value(&self, value: &#value) -> ::core::result::Result<(), #error> {
@@ -54,5 +54,6 @@ pub(crate) fn set_from(input: &Struct) -> TokenStream {
                 ),*])
             }
         }
-    }
+    };
+    quote!(#krate::__if_json! { #implementation })
 }

@@ -54,7 +54,7 @@ mod survey;
 mod transport;
 mod world;
 
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 #[doc(hidden)]
 pub use crate::json::switch::without_small_forms;
 pub use coverage::{Case, Coverage};
@@ -69,7 +69,9 @@ pub use subjects::{
     BoundedEdit, CounterEdit, FlagEdit, ListEdit, LwwMapEdit, MapEdit, RegisterEdit, SetEdit, TextEdit,
 };
 #[cfg(feature = "derive")]
-pub use subjects::{ExpiringLwwMapEdit, ExpiringMapEdit, JsonChange, JsonEdit};
+pub use subjects::{ExpiringLwwMapEdit, ExpiringMapEdit};
+#[cfg(feature = "json")]
+pub use subjects::{JsonChange, JsonEdit};
 
 use alloc::string::ToString;
 use core::fmt;

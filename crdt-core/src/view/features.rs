@@ -16,3 +16,19 @@ macro_rules! __if_codec {
 macro_rules! __if_codec {
     ($($item:item)*) => {};
 }
+
+/// Expands to its items if this crate has the feature `json`, and to nothing otherwise.
+#[cfg(feature = "json")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __if_json {
+    ($($item:item)*) => { $($item)* };
+}
+
+/// Expands to nothing, because the feature `json` is disabled.
+#[cfg(not(feature = "json"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __if_json {
+    ($($item:item)*) => {};
+}

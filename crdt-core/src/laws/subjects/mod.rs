@@ -4,7 +4,7 @@ mod counters;
 #[cfg(feature = "derive")]
 mod expiring;
 mod flags;
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 mod json;
 mod maps;
 mod registers;
@@ -15,7 +15,7 @@ pub use counters::{BoundedEdit, CounterEdit};
 #[cfg(feature = "derive")]
 pub use expiring::{ExpiringLwwMapEdit, ExpiringMapEdit};
 pub use flags::FlagEdit;
-#[cfg(feature = "derive")]
+#[cfg(feature = "json")]
 pub use json::{JsonChange, JsonEdit};
 pub use maps::{LwwMapEdit, MapEdit};
 pub use registers::RegisterEdit;
