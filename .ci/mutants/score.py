@@ -32,7 +32,7 @@ FILES = {
     # The five basic types, the causal context and the merge.
     "crdt-core": [
         "counter/{grow,pn,of_runs,runs,records,sums,overflow_tree,order}.rs",
-        "{register/lww,register/stamped,view/place,set/or,map/lww}.rs",
+        "{register/lww,register/stamped,view/place,set/or,set/or/undo,map/lww}.rs",
         "clock/{context,intervals,bits,packed}.rs",
         "doc/{merge,delta,index,cache}.rs",
     ],
