@@ -35,6 +35,7 @@ FILES = {
         "{register/lww,register/stamped,view/place,set/or,set/or/undo,map/lww}.rs",
         "clock/{context,intervals,bits,packed}.rs",
         "doc/{merge,delta,index,cache}.rs",
+        "doc/merge/*.rs",
     ],
     "crdt-sync": [
         # Stability
