@@ -33,7 +33,7 @@ FILES = {
     "crdt-core": [
         "counter/{grow,pn,of_runs,runs,records,sums,overflow_tree,order}.rs",
         "{register/lww,register/stamped,view/place,set/or,set/or/undo,map/lww}.rs",
-        "clock/{context,intervals,bits,packed}.rs",
+        "clock/{context,context/sharing,intervals,bits,packed}.rs",
         "doc/{merge,delta,index,cache}.rs",
         "doc/merge/*.rs",
     ],
