@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::digest::Digest;
 use super::index::Index;
 use super::reconciliation::{Comparison, Past};
-use super::walk::DeadCursor;
+use super::state_transfer::DeadCursor;
 use crate::clock::CausalContext;
 use crate::dot::{Dot, ReplicaId};
 
