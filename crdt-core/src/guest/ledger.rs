@@ -179,13 +179,13 @@ impl Ledger {
         (user, changes): (&str, &[([u8; 32], CausalContext)]),
         (quota, now): (u64, Duration),
     ) -> Result<Delta<T>, Objection> {
-        if change.guests.is_empty() {
+        if change.clients.is_empty() {
             return Ok(change.delta);
         }
-        let Screened { mut delta, guests, removed, .. } = change;
+        let Screened { mut delta, clients, removed, .. } = change;
         self.fresh_index(doc.look());
         let charged = delta
-            .renamed(delta.dead.clone(), &|dot| guests.binary_search(&dot.replica).is_ok().then_some(dot));
+            .renamed(delta.dead.clone(), &|dot| clients.binary_search(&dot.replica).is_ok().then_some(dot));
         let sizes = QuotaInputs {
             added: encoded_len(&charged),
             freed: &|is_own| {
@@ -200,8 +200,8 @@ impl Ledger {
             },
             seen: &|id| doc.seen_seqs(id),
         };
-        let receipts = build_receipts(user, &guests, changes, &charged.live());
-        let receipts = self.charge((user, &guests), receipts, &sizes, (quota, now))?;
+        let receipts = build_receipts(user, &clients, changes, &charged.live());
+        let receipts = self.charge((user, &clients), receipts, &sizes, (quota, now))?;
         let first = host.next_seq(doc.last_seen(host.id()));
         let mut entries = Vec::new();
         for (bytes, seq) in receipts.iter().zip(first..) {
@@ -228,7 +228,7 @@ impl Ledger {
     ) -> Result<Vec<Vec<u8>>, Objection> {
         let mut empty = Index::default();
         let index = self.index.as_deref_mut().unwrap_or(&mut empty);
-        let new_ids = clients.iter().filter(|guest| !index.owns(user, **guest)).count() as u64;
+        let new_ids = clients.iter().filter(|client| !index.owns(user, **client)).count() as u64;
         let mut size = sizes.added + new_ids * ID_COST;
         // The first receipt carries the cost of the whole change, so that it is counted once.
         for receipt in &mut receipts {
@@ -317,8 +317,8 @@ fn build_receipts<'a>(
         }
     }
     let digest = changes.first().map_or([0; 32], |(digest, _)| *digest);
-    for guest in clients.iter().filter(|client| live.get(**client).is_none()) {
-        all.push(Receipt { client: *guest, digest, cost: 0, user, seqs: Intervals::default() });
+    for client in clients.iter().filter(|client| live.get(**client).is_none()) {
+        all.push(Receipt { client: *client, digest, cost: 0, user, seqs: Intervals::default() });
     }
     all
 }

@@ -18,7 +18,7 @@ pub struct Screened<T: Wire> {
     pub(super) delta: Delta<T>,
     pub(crate) removed: Delta<T>,
     /// The client's replica ids that get new dots.
-    pub(crate) guests: Vec<ReplicaId>,
+    pub(crate) clients: Vec<ReplicaId>,
     is_whole: bool,
     has_moot: bool,
     overtakes: bool,
@@ -60,7 +60,7 @@ impl<T: Wire> Screened<T> {
     }
 }
 
-/// # Checking the changes of guests
+/// # Validating the changes of client replicas
 impl<T: Wire> Doc<T> {
     /// Validates a change from a client replica, and returns the part that cannot affect later writes of other
     /// replicas.
@@ -91,9 +91,9 @@ impl<T: Wire> Doc<T> {
         }
         let mut dead = removed.live();
         let seen = |id| self.seen_seqs(id);
-        let (mut guests, has_all) = add_unseen(&mut dead, &change.dead, &seen, vetting);
+        let (mut clients, has_all) = add_unseen(&mut dead, &change.dead, &seen, vetting);
         let mut is_whole = has_all && !self.has_unreadable_among(&change.dead);
-        let overtakes = !guests.is_empty();
+        let overtakes = !clients.is_empty();
         let mut unseen = Vec::new();
         let mut entries = Vec::new();
         runs::extend_without::<T>(&mut unseen, change.entries.into_vec(), &seen);
@@ -108,15 +108,15 @@ impl<T: Wire> Doc<T> {
                     continue;
                 }
             }
-            if guests.last() != Some(&dot.replica) {
-                guests.push(dot.replica);
+            if clients.last() != Some(&dot.replica) {
+                clients.push(dot.replica);
             }
         }
-        guests.sort_unstable();
-        guests.dedup();
+        clients.sort_unstable();
+        clients.dedup();
         let delta = Delta::new(entries, dead);
         check_stamps(&mut delta.stamps(), &mut removed.stamps(), latest)?;
-        Ok(Screened { delta, removed, guests, is_whole, has_moot, overtakes })
+        Ok(Screened { delta, removed, clients, is_whole, has_moot, overtakes })
     }
 
     /// Validates one entry, and returns the reason to omit it, if any. A forbidden entry is an error.

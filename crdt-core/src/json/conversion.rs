@@ -115,7 +115,7 @@ impl Ledger {
                 adopted.extend(doc.conversion(dot).map(|conversion| conversion.kind.replica));
             }
         }
-        change.guests.retain(|id| !adopted.contains(id));
+        change.clients.retain(|id| !adopted.contains(id));
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) enum Route {
     /// The whole state as bytes.
     Bytes,
     /// A state transfer. The sender applies the `interleaved` transactions between chunks.
-    Walk { chunk: usize, interleaved: Vec<Vec<ErasedEdit>> },
+    StateTransfer { chunk: usize, interleaved: Vec<Vec<ErasedEdit>> },
 }
 
 /// The maximum number of steps. The updates of a history must fit into an [`UpdateSet`](super::world::UpdateSet), and
@@ -151,7 +151,8 @@ fn route(edits: BoxedStrategy<ErasedEdit>) -> impl Strategy<Value = Route> {
         1 => Just(Route::Difference),
         1 => Just(Route::Since),
         1 => Just(Route::Bytes),
-        2 => (1usize..3, interleaved).prop_map(|(chunk, interleaved)| Route::Walk { chunk, interleaved }),
+        2 => (1usize..3, interleaved)
+            .prop_map(|(chunk, interleaved)| Route::StateTransfer { chunk, interleaved }),
     ]
 }
 

@@ -191,7 +191,8 @@ impl<'a, S: Subject> World<'a, S> {
                     self.send(from, to, route, observer)?;
                     observer.on_step(self, to)?;
                     // A donor can write during a state transfer.
-                    let changed = if matches!(route, Route::Walk { .. }) { &[from, to][..] } else { &[to] };
+                    let changed =
+                        if matches!(route, Route::StateTransfer { .. }) { &[from, to][..] } else { &[to] };
                     self.count_state_cases(changed);
                 }
             }
@@ -272,7 +273,7 @@ impl<'a, S: Subject> World<'a, S> {
                 }
             }
             Route::Group { mask: keep } => self.send_group(&arrow, to, known, *keep),
-            Route::Walk { chunk, interleaved: meanwhile } => {
+            Route::StateTransfer { chunk, interleaved: meanwhile } => {
                 return self.transfer_state(from, to, *chunk, meanwhile, observer);
             }
             Route::State => {
