@@ -45,9 +45,9 @@ use crate::net::transport::trust::{Trust, explain};
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
+use crate::proto::readiness::join::Join;
+use crate::proto::readiness::origin::StoreOrigin;
 use crate::proto::replica_hosts::completeness::{Completeness, Startup};
-use crate::proto::replica_hosts::join::Join;
-use crate::proto::replica_hosts::origin::StoreOrigin;
 use crate::proto::{Config, Now, Placement, PlacementError};
 use crate::store::Store;
 

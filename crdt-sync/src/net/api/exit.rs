@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use super::blocking::block_on_node;
 use crate::net::hub::Hub;
 use crate::net::runtime::NodeRuntime;
-use crate::net::tasks::exit;
+use crate::net::tasks::shutdown::exit;
 
 thread_local! {
     static AT_THREAD_END: RefCell<Vec<FlushOnDrop>> = const { RefCell::new(Vec::new()) };

@@ -6,8 +6,8 @@ use super::blocking::{Waited, block_on_node};
 use super::exit;
 use crate::net::document::reentrancy;
 use crate::net::hub::Hub;
-use crate::net::tasks::exit::release;
 use crate::net::tasks::shutdown;
+use crate::net::tasks::shutdown::exit::release;
 
 /// A guard that all handles share. Its drop shuts the host down, and waits for that.
 pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);

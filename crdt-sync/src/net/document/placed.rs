@@ -7,8 +7,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::proto::Placement;
+use crate::proto::readiness::join::Join;
 use crate::proto::replica_hosts::completeness::Completeness;
-use crate::proto::replica_hosts::join::Join;
 
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]

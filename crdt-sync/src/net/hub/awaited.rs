@@ -2,7 +2,7 @@
 //!
 //! Two new members that reach only each other cannot prove that no data exists. An established member can run at each other
 //! address, and a deployment would stop it as soon as they are ready. So a new member waits for every address, by clause 3 of
-//! the [readiness rule](crate::proto::replica_hosts::origin). The data of a complete member ends the wait.
+//! the [readiness rule](crate::proto::readiness::origin). The data of a complete member ends the wait.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::MemberState;
 use crate::proto::machine::Machine;
-use crate::proto::replica_hosts::join::Unanswered;
+use crate::proto::readiness::join::Unanswered;
 
 /// A configured address that a join waits for.
 pub(in crate::net) struct AwaitedAddress {

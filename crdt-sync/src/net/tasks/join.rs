@@ -1,4 +1,4 @@
-//! Feeds the dial state into the root document's [join](crate::proto::replica_hosts::join), its initial sync.
+//! Feeds the dial state into the root document's [join](crate::proto::readiness::join), its initial sync.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::proto::machine::Machine;
-use crate::proto::replica_hosts::join::{Dials, Untried};
+use crate::proto::readiness::join::{Dials, Untried};
 
 /// How long startup waits for a replica id handoff. The node still accepts an id that arrives later.
 const MAX_ID_WAIT: Duration = Duration::from_secs(2);

@@ -22,9 +22,7 @@
 //! - `admin`: operator actions
 //! - `evict`: closes idle substreams and evicts documents
 //! - `stock`: rebalances, hands off and reclaims escrow rights
-//! - `survivors`: makes the links that a shutdown lacks
 //! - `shutdown`: graceful shutdown
-//! - `exit`: the last deliveries of a program that does not call `shutdown`
 //! - `collect_status`: builds the status
 //! - `readiness`: runs the health checks
 //! - `monitor`: logs problems, and monitors certificates and the socket
@@ -41,7 +39,6 @@ pub(super) mod documents;
 mod effects;
 pub(super) mod evict;
 pub(super) mod evicted;
-pub(super) mod exit;
 pub(super) mod expiry;
 pub(super) mod feed;
 pub(super) mod handover;
@@ -60,6 +57,5 @@ pub(super) mod readiness;
 pub(super) mod shutdown;
 pub(super) mod stock;
 pub(super) mod stream;
-mod survivors;
 pub(super) mod timers;
 pub(super) mod wait;

@@ -34,7 +34,7 @@
 //!
 //! # Joining
 //!
-//! Each incarnation begins with a join, which applies the [readiness rule](super::origin). The host is `Joining` while one of
+//! Each incarnation begins with a join, which applies the [readiness rule](crate::proto::readiness::origin). The host is `Joining` while one of
 //! the rules J1 to J4 applies.
 //!
 //! | | the host waits | failure that the rule prevents |
@@ -78,7 +78,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::origin::StoreOrigin;
+use crate::proto::readiness::origin::StoreOrigin;
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
 /// restart.
@@ -136,7 +136,7 @@ pub(crate) struct Bootstrap {
     certainty: Certainty,
     evidence: Evidence,
     keeps_all: bool,
-    /// Whether no clause of the [readiness rule](super::origin) has held yet.
+    /// Whether no clause of the [readiness rule](crate::proto::readiness::origin) has held yet.
     is_new: bool,
     /// `None` after the end of the join, and on a device.
     join: Option<Join>,
@@ -376,7 +376,7 @@ impl Bootstrap {
         self.certainty
     }
 
-    /// Returns whether no clause of the [readiness rule](super::origin) has held yet.
+    /// Returns whether no clause of the [readiness rule](crate::proto::readiness::origin) has held yet.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::bootstrap::{Bootstrap, Certainty, Event, HostState};
-use super::origin::StoreOrigin;
 use crate::proto::digest::Key;
 use crate::proto::multidoc::mux::notes::{JoinBlocker, Notes, Trust, prefix_hash};
 use crate::proto::placement::Placement;
+use crate::proto::readiness::origin::StoreOrigin;
 
 /// The key under which the store's tombstone table has the placement history.
 pub(crate) const HISTORY_KEY: Key = *b"placement record";

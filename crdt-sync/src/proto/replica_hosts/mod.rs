@@ -1,8 +1,6 @@
 //! Coordination between replica hosts: which members can store a document, and whether this host is in sync with them.
 //!
-//! - `origin`: the condition of the store at startup, and the readiness rule
 //! - `bootstrap`: the state machine for a host's readiness and staleness
-//! - `join`: the same for the unnamed document
 //! - `completeness`: a host's placement, and the placement rules for which its data may be incomplete
 //! - `context`: the interface through which these modules access a host
 //! - `view`: a snapshot of the cluster, and the replica hosts of each document
@@ -22,9 +20,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod completeness;
 pub(crate) mod context;
 pub(crate) mod coverage;
-pub(crate) mod join;
 pub(crate) mod lookup;
-pub(crate) mod origin;
 pub(crate) mod owner;
 mod quorum;
 pub(crate) mod review;

@@ -1,4 +1,4 @@
-//! Runs the [join](crate::proto::replica_hosts::join) of each node, as the driver does.
+//! Runs the [join](crate::proto::readiness::join) of each node, as the driver does.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use crdt_core::codec::Wire;
 
 use super::Cluster;
 use crate::proto::Engine;
-use crate::proto::replica_hosts::join::{Dials, Join, Untried};
-use crate::proto::replica_hosts::origin::StoreOrigin;
+use crate::proto::readiness::join::{Dials, Join, Untried};
+use crate::proto::readiness::origin::StoreOrigin;
 
 /// The time after which the first dial to an unreachable peer has failed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -12,9 +12,9 @@ use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::multidoc::mux::notes::JoinBlocker;
+use crate::proto::readiness::origin::StoreOrigin;
 use crate::proto::replica_hosts::completeness::{Completeness, HISTORY_KEY, Startup};
 use crate::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
-use crate::proto::replica_hosts::origin::StoreOrigin;
 use crate::proto::tombstones::{HEADER_KEY, Tombstones};
 use crate::proto::{Now, PeerId};
 

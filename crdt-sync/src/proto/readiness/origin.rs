@@ -5,7 +5,7 @@
 //! | | clause | failure that it prevents |
 //! |---|---|---|
 //! | 1 | its store has been ready before; a restored backup or a copy has not | a network fault keeps a cluster with all its data from restarting |
-//! | 2 | it has the data of a [complete](super::bootstrap::Certainty) member | a stale address blocks each new pod |
+//! | 2 | it has the data of a [complete](crate::proto::replica_hosts::bootstrap::Certainty) member | a stale address blocks each new pod |
 //! | 3 | every listed address has responded, it has the data that the linked members announced, and none of them is *held back* | new pods behind a blocked port become ready, and a deployment stops the others |
 //!
 //! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster
@@ -14,7 +14,7 @@
 //! A member that is not ready announces its [blocker](crate::proto::multidoc::mux::notes::JoinBlocker), by which its peers know
 //! whether it is held back. It does not pass on the blocker of another member, so no two members wait for each other.
 //!
-//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](super::bootstrap) to named documents.
+//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::proto::replica_hosts::bootstrap) to named documents.
 //! Readiness does not imply completeness, which guards escrow rights, request keys and placement.
 
 use crate::proto::membership::roster::stored::ReadinessMark;
@@ -44,12 +44,12 @@ pub(crate) struct StoreOrigin {
 
 impl StoreOrigin {
     /// Returns whether the store is neither intact nor restored.
-    pub(super) fn is_new(self) -> bool {
+    pub(crate) fn is_new(self) -> bool {
         self.is_empty || !self.is_confirmed && !self.was_confirmed
     }
 
     /// Returns whether clause 1 holds.
-    pub(super) fn was_ready(self, keeps_all: bool) -> bool {
+    pub(crate) fn was_ready(self, keeps_all: bool) -> bool {
         match self.mark {
             _ if self.is_confirmed => true,
             Some(ReadinessMark::Waiting) => false,
@@ -63,7 +63,7 @@ impl StoreOrigin {
     }
 
     /// Returns whether the member needs clause 2 or 3. A first member without peers does not, even if it gets one later.
-    pub(super) fn needs_responses(self, keeps_all: bool) -> bool {
+    pub(crate) fn needs_responses(self, keeps_all: bool) -> bool {
         !self.was_ready(keeps_all) && (self.has_peers || self.must_join)
     }
 }

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL_INTERVAL};
-use super::wait::within;
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE_TIMEOUT;
+use crate::net::tasks::effects::{Driver, POLL_INTERVAL};
+use crate::net::tasks::wait::within;
 use crate::proto::host_tasks::drain::is_received;
 use crate::proto::host_tasks::effects::HostEffects;
 use crate::proto::machine::Machine;
-use crate::proto::replica_hosts::join::Untried;
+use crate::proto::readiness::join::Untried;
 
 /// A live member responds within this time, even on another continent.
 const MAX_DIAL_TIME: Duration = Duration::from_secs(1);

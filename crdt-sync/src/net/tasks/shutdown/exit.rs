@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::POLL_INTERVAL;
-use super::shutdown::{self, CLOSE_TIME};
-use super::wait::{flush_store, within};
+use super::CLOSE_TIME;
 use crate::net::hub::Hub;
+use crate::net::tasks::effects::POLL_INTERVAL;
+use crate::net::tasks::shutdown;
+use crate::net::tasks::wait::{flush_store, within};
 use crate::proto::machine::Machine;
 
 /// How long a drop waits for the lock of a document, only to count its writes.

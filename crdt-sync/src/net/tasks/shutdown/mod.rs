@@ -1,5 +1,8 @@
 //! Graceful shutdown of one document or a whole host.
 
+pub(in crate::net) mod exit;
+mod survivors;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +12,7 @@ use tokio::time::sleep;
 
 use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
-use super::{join, persist, survivors};
+use super::{join, persist};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::node_task::node_task;
 use crate::net::document::store::is_volatile;
