@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::{Now, PeerId, fuzzing};
+use crdt_sync::host::fuzzing;
+use crdt_sync::proto::{Now, PeerId};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let (kind, parts) = crdt_fuzz::bytes::parts(input);

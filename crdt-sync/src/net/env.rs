@@ -21,15 +21,15 @@ use super::simulation::Simulation;
 ///
 /// Rust generates the body of an `async fn` in the crate that awaits it, with every task that it spawns. A plain
 /// function with `#[inline(never)]` that returns this type is compiled once, and not again in each program.
-pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Monotonic time.
-pub(super) fn instant() -> Instant {
+pub(crate) fn instant() -> Instant {
     Instant::now()
 }
 
 /// Returns the time until the next whole second since `start`. Periodic tasks sleep until then, and so share one wake-up.
-pub(super) fn until_tick(start: Instant) -> Duration {
+pub(crate) fn until_tick(start: Instant) -> Duration {
     Duration::from_secs(1) - Duration::from_nanos(start.elapsed().subsec_nanos().into())
 }
 
@@ -43,13 +43,13 @@ pub(super) fn wall() -> SystemTime {
 }
 
 /// Milliseconds since the Unix epoch.
-pub(super) fn wall_ms() -> u64 {
+pub(crate) fn wall_ms() -> u64 {
     unix_ms(wall())
 }
 
 /// Like [`wall_ms`], for the documents of one node. A simulation can give each node its own clock.
 #[cfg_attr(not(feature = "sim"), expect(unused_variables, reason = "real nodes share the system clock"))]
-pub(super) fn wall_ms_of(node: &str) -> u64 {
+pub(crate) fn wall_ms_of(node: &str) -> u64 {
     #[cfg(feature = "sim")]
     if let Some(simulation) = Simulation::current() {
         return unix_ms(simulation.wall_of(node));
@@ -64,7 +64,7 @@ fn unix_ms(time: SystemTime) -> u64 {
 
 /// Returns unpredictable bytes from the operating system. A generator in memory is not safe after a fork:
 /// both processes would draw the same bytes and write under the same replica id.
-pub(super) fn random<const N: usize>() -> [u8; N] {
+pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(feature = "sim")]
     if let Some(simulation) = Simulation::current() {
@@ -81,13 +81,13 @@ pub(super) fn reseed() {
 }
 
 /// Returns a random 50–100% of `delay`. Jitter only shortens the delay, so an upper limit still holds.
-pub(super) fn jitter(delay: Duration) -> Duration {
+pub(crate) fn jitter(delay: Duration) -> Duration {
     let fraction = f64::from(u32::from_le_bytes(random())) / 2f64.powi(32);
     delay.mul_f64(0.5 + fraction / 2.0)
 }
 
 /// Runs work that may block. A simulation keeps it on its own thread, because a second one would race with the nodes.
-pub(super) fn spawn_blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> JoinHandle<R> {
+pub(crate) fn spawn_blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> JoinHandle<R> {
     #[cfg(feature = "sim")]
     if Simulation::current().is_some() {
         return tokio::spawn(async { work() });

@@ -39,31 +39,27 @@
 // - `tasks`: background tasks and asynchronous operations
 // - `api`: `Node`, `Host` and their builders
 
-mod api;
-mod config;
-mod document;
-mod env;
-mod error;
-mod hub;
-mod link;
+pub(crate) mod api;
+pub(crate) mod config;
+pub(crate) mod document;
+pub(crate) mod env;
+pub(crate) mod error;
+pub(crate) mod hub;
+pub(crate) mod link;
 mod reads;
-mod replicated;
+pub(crate) mod replicated;
 mod runtime;
 #[cfg(feature = "sim")]
 mod simulation;
-mod status;
-mod tasks;
-mod tls;
-mod transport;
+pub(crate) mod status;
+pub(crate) mod tasks;
+pub(crate) mod tls;
+pub(crate) mod transport;
 
 pub use api::builder::Builder;
 pub use api::bulk::UpdateEachError;
-pub use api::feed::{Feed, FeedEntry, FeedPage};
-pub use api::host::Host;
-pub use api::host_builder::HostBuilder;
 pub use api::index::{Index, Page, Query};
 pub use api::node::Node;
-pub use api::pass::{RestingCopy, SingleUse};
 pub use api::pipe::{Pipe, PipeError};
 pub use api::presence::{Presence, PresenceChange, PresenceError};
 pub use api::ready::ReadyError;
@@ -73,9 +69,7 @@ pub use api::subscription::Subscription;
 pub use api::value_watch::ValueWatch;
 pub use api::watch::Watch;
 pub use config::{Congestion, NetConfig};
-pub use document::access::Access;
 pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
-pub use link::calls::{CallError, IncomingCall};
 pub use replicated::Replicated;
 #[cfg(feature = "sim")]
 pub use simulation::Simulation;
@@ -88,7 +82,6 @@ pub use status::report::{
     Traffic,
 };
 pub use status::store_health::Health;
-pub use tasks::feed::{FeedError, FeedPosition};
 #[cfg(fuzzing)]
 pub use tasks::presence::fuzz_presence;
 pub use tls::certs;
@@ -96,5 +89,3 @@ pub use tls::certs::Identity;
 #[cfg(fuzzing)]
 pub use transport::encoding::{fuzz_encode, fuzz_next_frame};
 pub use transport::link_error::LinkError;
-
-pub use crate::store::ChangeKind;

@@ -15,4 +15,4 @@ impl<T: Wire<Entry: Send + Sync, Slot: Send + Sync> + Send + Sync> Replicated fo
 
 /// A document's engine, shared by all tasks. A panic in a user's closure cannot corrupt it, because edits are staged in
 /// a scratch buffer.
-pub(super) type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;
+pub(crate) type SharedMachine<D = dyn Document + Send + Sync> = RwLock<Machine<D>>;

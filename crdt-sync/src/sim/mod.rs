@@ -58,9 +58,8 @@
 
 mod cluster;
 mod config;
-mod error;
+pub(crate) mod error;
 mod explore;
-mod hosts;
 mod links;
 mod network;
 mod plan;
@@ -68,7 +67,7 @@ mod report;
 mod rng;
 mod run;
 mod shrink;
-mod speed;
+pub(crate) mod speed;
 mod timeline;
 mod trace;
 
@@ -81,11 +80,11 @@ pub use self::cluster::{Cluster, Step};
 pub use self::config::SimConfig;
 pub use self::error::{Failure, NotConverged, SimError};
 pub use self::explore::{explore, play};
-#[doc(hidden)]
-pub use self::hosts::{HostDisk, HostEvent, Hosts, HostsConfig, NameRecord};
 pub use self::links::Links;
 pub use self::network::Traffic;
 pub use self::plan::{Act, Plan};
 pub use self::report::Report;
 #[doc(hidden)]
 pub use self::speed::LinkSpeed;
+#[doc(hidden)]
+pub use crate::host::sim::{HostDisk, HostEvent, Hosts, HostsConfig, NameRecord};

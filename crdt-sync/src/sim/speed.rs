@@ -42,25 +42,25 @@ impl LinkSpeed {
 
 /// The send queue of one direction of a rate-limited link.
 #[derive(Debug)]
-pub(super) struct Queue {
-    pub(super) speed: LinkSpeed,
+pub(crate) struct Queue {
+    pub(crate) speed: LinkSpeed,
     /// The time at which the last byte leaves.
     empty_at: Duration,
 }
 
 impl Queue {
-    pub(super) fn new(speed: LinkSpeed) -> Self {
+    pub(crate) fn new(speed: LinkSpeed) -> Self {
         Self { speed, empty_at: Duration::ZERO }
     }
 
     /// Adds a frame, and returns the time of its arrival.
-    pub(super) fn push(&mut self, bytes: usize, now: Duration) -> Duration {
+    pub(crate) fn push(&mut self, bytes: usize, now: Duration) -> Duration {
         self.empty_at = self.empty_at.max(now) + transmit_time(bytes, self.speed.bits_per_second);
         self.empty_at + self.speed.round_trip / 2
     }
 
     /// Returns when the queue accepts frames again, or `None` if it is not full.
-    pub(super) fn full_until(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn full_until(&self, now: Duration) -> Option<Duration> {
         let at =
             self.empty_at.saturating_sub(transmit_time(self.speed.queue_bytes, self.speed.bits_per_second));
         (at > now).then_some(at)

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::host::Host;
 use super::node::Node;
+use crate::host::net::api::host::Host;
+use crate::host::net::tasks::persist::deletions;
 use crate::net::document::store::panic_error;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::store_health::Health;
-use crate::net::tasks::persist::deletions;
 use crate::net::tasks::wait;
 use crate::proto::machine::Machine;
 #[cfg(feature = "redb")]

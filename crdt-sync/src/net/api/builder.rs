@@ -12,13 +12,17 @@ use tracing::Instrument;
 use super::exit;
 use super::host_guard::HostGuard;
 use super::node::Node;
+use crate::host::net::document::access::AccessRule;
+use crate::host::net::document::registry::DocumentGuard;
+use crate::host::net::document::summary::Summaries;
+use crate::host::net::document::tombstones::SharedTombstones;
+use crate::host::net::tasks::count_conflicts::{self, count_conflicts};
+use crate::host::net::tasks::{evict, handover, stock};
+use crate::host::net::tasks::{expiry, keepers};
+use crate::host::proto::replica_hosts::completeness::{Completeness, Startup};
 use crate::net::config::NetConfig;
-use crate::net::document::access::AccessRule;
 use crate::net::document::node_task::node_task;
-use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::StoreHandle;
-use crate::net::document::summary::Summaries;
-use crate::net::document::tombstones::SharedTombstones;
 use crate::net::document::typed::ValueCheck;
 use crate::net::document::typed::{Document, DocumentFactory};
 use crate::net::env;
@@ -28,16 +32,15 @@ use crate::net::hub::{Hub, Parts, spawn};
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::runtime::NodeRuntime;
-use crate::net::tasks::count_conflicts::{self, count_conflicts};
 #[cfg(feature = "mdns")]
 use crate::net::tasks::dial::lan::Lan;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::dial::start_dialling;
+use crate::net::tasks::join;
 use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
 use crate::net::tasks::presence;
-use crate::net::tasks::{accept, evict, handover, stock, timers};
-use crate::net::tasks::{expiry, join, keepers};
+use crate::net::tasks::{accept, timers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
@@ -47,14 +50,13 @@ use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::readiness::join::Join;
 use crate::proto::readiness::origin::StoreOrigin;
-use crate::proto::replica_hosts::completeness::{Completeness, Startup};
 use crate::proto::{Config, Now, Placement, PlacementError};
 use crate::store::Store;
 
 /// The settings of a node that is about to start, from [`Node::builder`].
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder<T> {
-    pub(in crate::net) settings: Box<Settings>,
+    pub(crate) settings: Box<Settings>,
     value: PhantomData<fn() -> T>,
 }
 
@@ -68,7 +70,7 @@ impl<T: Replicated> Node<T> {
 
 /// All settings except the type of the document.
 #[derive(Default)]
-pub(in crate::net) struct Settings {
+pub(crate) struct Settings {
     listen: Option<SocketAddr>,
     identity: Option<Identity>,
     peers: Vec<DialTarget>,
@@ -84,16 +86,16 @@ pub(in crate::net) struct Settings {
     evict_after: Option<Duration>,
     #[cfg(feature = "mdns")]
     finds_peers: bool,
-    pub(in crate::net) keeps_all: bool,
+    pub(crate) keeps_all: bool,
     /// The type for documents that only peers open, and whether it is a struct.
-    pub(in crate::net) kept_type: Option<(DocumentFactory, bool)>,
+    pub(crate) kept_type: Option<(DocumentFactory, bool)>,
     must_join: bool,
-    pub(in crate::net) decides_creations: bool,
+    pub(crate) decides_creations: bool,
     borrows_runtime: bool,
-    pub(in crate::net) assumed_type: Option<Summaries>,
-    pub(in crate::net) access: Option<AccessRule>,
-    pub(in crate::net) placement: Placement,
-    pub(in crate::net) value_check: Option<ValueCheck>,
+    pub(crate) assumed_type: Option<Summaries>,
+    pub(crate) access: Option<AccessRule>,
+    pub(crate) placement: Placement,
+    pub(crate) value_check: Option<ValueCheck>,
 }
 
 impl<T> Default for Builder<T> {
@@ -343,7 +345,7 @@ impl Settings {
 
     /// Checks the settings: none may be missing, unusable or in conflict with the certificate. Returns the
     /// configuration of the engine.
-    pub(in crate::net) fn check(&self) -> Result<Config, StartError> {
+    pub(crate) fn check(&self) -> Result<Config, StartError> {
         let (_, identity) = required_settings(self.listen, self.identity.as_ref())?;
         self.net.validate()?;
         let mut config = self.config.clone().unwrap_or_else(|| Config::new(identity.cluster()));
@@ -364,7 +366,7 @@ impl Settings {
     /// Starts the hub and its tasks for `engine`. `has_root` is true if the engine's document is persisted in the
     /// store.
     #[inline(never)]
-    pub(super) fn start(
+    pub(crate) fn start(
         self: Box<Self>,
         engine: Arc<SharedMachine>,
         has_root: bool,

@@ -10,7 +10,7 @@ use crate::net::tasks::shutdown;
 use crate::net::tasks::shutdown::exit::release;
 
 /// A guard that all handles share. Its drop shuts the host down, and waits for that.
-pub(in crate::net) struct HostGuard(pub(in crate::net) Arc<Hub>);
+pub(crate) struct HostGuard(pub(crate) Arc<Hub>);
 
 impl Drop for HostGuard {
     fn drop(&mut self) {

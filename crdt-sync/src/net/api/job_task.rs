@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::node::Node;
 use super::subscription::Subscription;
+use crate::host::net::document::registry::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::jobs::{Job, Maintain, Progress, Refresh};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::node_task::node_task;
 use crate::net::document::reentrancy::ReentrancyGuard;
-use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::env;
 use crate::net::hub::Hub;

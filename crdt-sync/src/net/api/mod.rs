@@ -13,33 +13,22 @@
 //! - `sort_keys`: the sort keys that have prefixes
 //! - `index`: ordered reads
 //! - `snapshot`: immutable copies
-//! - `host`: `Host`, many documents
 //! - `builder`: starts a node
-//! - `host_builder`: starts a host
 //! - `admin`: status, peers, simulated partitions and certificates
 //! - `ready`: waiting for readiness
 //! - `retire`: retirement of members and of earlier incarnations
 //! - `backup`: online backups of the store
-//! - `deletion`: deletion and expiry of named documents
-//! - `feed`: the change feed
-//! - `pass`: scans over many documents
-//! - `placement`: placement of named documents on a subset of the hosts
-//! - `keepers`: waiting for responses from other replica hosts
-//! - `prefixes`: waiting for all documents under a prefix
 //! - `undo`: undo and redo
 //! - `imports`: imports, forks and migrations
 //! - `pipe`: links to client replicas
 //! - `stream`: a client link over a byte stream
 //! - `presence`: the presence of client replicas
-//! - `host_internals`: the methods of `Host` that only our other crates need
 //! - `node_internals`: the same for `Node`
-//! - `owners`: the same for the owners of names
 //! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.
-pub(super) mod builder;
-pub(super) mod host_builder;
-pub(super) mod node;
+pub(crate) mod builder;
+pub(crate) mod node;
 pub(super) mod rules;
 pub(super) mod value_watch;
 pub(super) mod watch;
@@ -51,26 +40,17 @@ pub(super) mod admin;
 pub(super) mod bulk;
 #[cfg(doctest)]
 mod compile_tests;
-pub(super) mod host;
 pub(super) mod imports;
 pub(super) mod ready;
 pub(super) mod undo;
 
 pub(super) mod backup;
 mod blocking;
-pub(super) mod deletion;
 mod exit;
-pub(super) mod feed;
-mod host_guard;
-mod host_internals;
+pub(crate) mod host_guard;
 mod job_task;
-pub(super) mod keepers;
 mod node_internals;
-mod owners;
-pub(super) mod pass;
 pub(super) mod pipe;
-pub(super) mod placement;
-pub(super) mod prefixes;
 pub(super) mod presence;
 pub(super) mod retire;
 pub(super) mod sort_keys;

@@ -20,10 +20,10 @@ use tokio::sync::watch;
 
 use super::host_guard::HostGuard;
 use super::subscription::Subscription;
+use crate::host::net::document::registry::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::loaded::{Loaded, Unlock};
 use crate::net::document::reentrancy::ReentrancyGuard;
-use crate::net::document::registry::DocumentGuard;
 use crate::net::document::typed::Document;
 use crate::net::env;
 use crate::net::error::{NodeError, TryError, WaitError};
@@ -570,11 +570,7 @@ impl<T: Replicated> Node<T> {
 
 // Engine access, shared by all methods of the handle.
 impl<T: Replicated> Node<T> {
-    pub(in crate::net) fn new(
-        running: Arc<HostGuard>,
-        guard: DocumentGuard,
-        document: Arc<Document<T>>,
-    ) -> Self {
+    pub(crate) fn new(running: Arc<HostGuard>, guard: DocumentGuard, document: Arc<Document<T>>) -> Self {
         // Increment the handle count. Dropping `Handle` decrements it.
         guard.acquire_handle();
         let handle = Handle { document, guard, subscriptions_end: OnceLock::new(), running };
@@ -640,21 +636,21 @@ impl<T: Replicated> Node<T> {
     }
 
     /// Returns the state that all documents and tasks of the host share.
-    pub(in crate::net) fn hub(&self) -> &Arc<Hub> {
+    pub(crate) fn hub(&self) -> &Arc<Hub> {
         &self.handle.running.0
     }
 
-    pub(super) fn running(&self) -> &Arc<HostGuard> {
+    pub(crate) fn running(&self) -> &Arc<HostGuard> {
         &self.handle.running
     }
 
     /// Returns the document in memory, without its type.
-    pub(in crate::net) fn loaded(&self) -> &Arc<Loaded> {
+    pub(crate) fn loaded(&self) -> &Arc<Loaded> {
         &self.handle.document.loaded
     }
 
     /// Returns the same document with its type.
-    pub(super) fn typed(&self) -> &Arc<Document<T>> {
+    pub(crate) fn typed(&self) -> &Arc<Document<T>> {
         &self.handle.document
     }
 }

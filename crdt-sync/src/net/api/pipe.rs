@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::node::Node;
+use crate::host::net::document::registry::DocumentGuard;
 use crate::net::document::loaded::{Loaded, PeerSink};
-use crate::net::document::registry::DocumentGuard;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;

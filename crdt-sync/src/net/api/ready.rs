@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::host::Host;
 use super::node::Node;
+use crate::host::net::api::host::Host;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::host::Host;
 use super::node::Node;
+use crate::host::net::api::host::Host;
+use crate::host::net::tasks::stock;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::error::{NodeError, OpenError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::report::ReclaimReport;
 use crate::net::tasks::persist::roster;
-use crate::net::tasks::stock;
 use crate::proto::GoneForGood;
 use crate::proto::machine::Machine;
 

@@ -14,16 +14,16 @@ thread_local! {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::net) enum LockMode {
+pub(crate) enum LockMode {
     Read,
     Write,
 }
 
 /// Marks a lock as held by this thread, until dropped.
-pub(in crate::net) struct HeldLock(());
+pub(crate) struct HeldLock(());
 
 impl HeldLock {
-    pub(in crate::net) fn new<M: ?Sized>(lock: &RwLock<M>, mode: LockMode) -> Self {
+    pub(crate) fn new<M: ?Sized>(lock: &RwLock<M>, mode: LockMode) -> Self {
         HELD_LOCKS.with_borrow_mut(|held| held.push((address(lock), mode)));
         Self(())
     }

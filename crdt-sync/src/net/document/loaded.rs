@@ -10,11 +10,11 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockUpgradableReadGuard, RwLockWr
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
-use super::activity::WakeTrigger;
 use super::lock_waits::{LockWaits, ReadLock, SHORT_WAIT, STALL_THRESHOLD};
 use super::update_waiters::UpdateWaiters;
 use super::watch_closures::WatchClosures;
-use super::weight::Weight;
+use crate::host::net::document::activity::WakeTrigger;
+use crate::host::net::document::weight::Weight;
 use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::replicated::SharedMachine;
@@ -31,7 +31,7 @@ use crate::proto::{PeerError, PeerId, Token, UpdateError};
 pub(in crate::net) type WriteLock<'a> = RwLockWriteGuard<'a, Machine<dyn Document + Send + Sync>>;
 
 /// The engine's handle to one peer's transport, such as a QUIC link.
-pub(in crate::net) trait PeerSink: Send + Sync {
+pub(crate) trait PeerSink: Send + Sync {
     /// Signals that the engine may have a frame or datagram for the peer.
     fn wake(&self);
 
@@ -42,15 +42,15 @@ pub(in crate::net) trait PeerSink: Send + Sync {
 /// A type-erased document in memory.
 ///
 /// Its locks are held only briefly, and never two at once.
-pub(in crate::net) struct Loaded {
+pub(crate) struct Loaded {
     /// The name of the document. It is empty for the document of [`Node::builder`](crate::Node::builder).
-    pub(in crate::net) name: String,
+    pub(crate) name: String,
     /// Whether the type of the document is a struct, so that hosts without the type can keep it.
-    pub(in crate::net) is_struct: bool,
-    pub(in crate::net) conflicts: Arc<ConflictWatch>,
-    pub(in crate::net) engine: Arc<SharedMachine>,
+    pub(crate) is_struct: bool,
+    pub(crate) conflicts: Arc<ConflictWatch>,
+    pub(crate) engine: Arc<SharedMachine>,
     /// Fires on every input, access and handle drop.
-    pub(in crate::net) wake_trigger: WakeTrigger,
+    pub(crate) wake_trigger: WakeTrigger,
     /// The number of handles, substreams and tasks that pin the document in memory.
     pins: AtomicUsize,
     /// The number of handles that the application has, without their clones.
@@ -64,21 +64,21 @@ pub(in crate::net) struct Loaded {
     /// Whether a peer that has the document may have no substream for it. The next change then opens one.
     pub(in crate::net) needs_offer: AtomicBool,
     /// Whether the document exists only for its handles, until its first change.
-    pub(in crate::net) is_draft: AtomicBool,
+    pub(crate) is_draft: AtomicBool,
     /// Whether it was loaded for a peer, with the type that the host assumes for all documents.
-    pub(in crate::net) is_type_assumed: AtomicBool,
+    pub(crate) is_type_assumed: AtomicBool,
     /// The last rejection of this named document and its time, by peer name.
     pub(in crate::net) rejections: Mutex<BTreeMap<String, (LinkError, Instant)>>,
     /// Whether the document is queued for a commit.
-    pub(in crate::net) is_dirty: AtomicBool,
+    pub(crate) is_dirty: AtomicBool,
     /// The outcome of the last commit, if the engine was locked at the time and has yet to receive it.
     pub(in crate::net) deferred_commit_result: Mutex<Option<bool>>,
-    pub(in crate::net) waits: LockWaits,
+    pub(crate) waits: LockWaits,
     pub(in crate::net) watch_closures: WatchClosures,
     /// The number of updates that the peers' backlogs account for.
-    pub(in crate::net) tracked_updates: Mutex<u64>,
+    pub(crate) tracked_updates: Mutex<u64>,
     /// The updates that the host must hand off. Set during graceful shutdown.
-    pub(in crate::net) shutdown_token: OnceLock<Token>,
+    pub(crate) shutdown_token: OnceLock<Token>,
     /// The metrics from the last successful read of the engine, and the time since which it has been found locked.
     totals: Mutex<(Totals, Option<Instant>)>,
     /// Counts the peers that have sent their hello.
@@ -87,7 +87,7 @@ pub(in crate::net) struct Loaded {
     last_activity: Mutex<((u64, u64, u64), Instant)>,
     /// Counts the peers that were connected.
     pub(in crate::net) attach_count: AtomicU64,
-    pub(in crate::net) weight: Weight,
+    pub(crate) weight: Weight,
     /// Whether the application has opened a handle since the document was loaded.
     was_used: AtomicBool,
     /// Whether the document has been offered to all peers since it was loaded.
@@ -101,7 +101,7 @@ pub(in crate::net) struct Loaded {
     /// Whether the document was deleted. It is set under the lock of the engine.
     deleted: watch::Sender<bool>,
     /// Whether the host is checking the document against a new deletion. No substream opens meanwhile.
-    pub(in crate::net) is_suspended: AtomicBool,
+    pub(crate) is_suspended: AtomicBool,
     /// The peers of the engine.
     sinks: Mutex<BTreeMap<PeerId, Arc<dyn PeerSink>>>,
     /// The number of times the user has accessed the engine.
@@ -171,20 +171,20 @@ impl Loaded {
     }
 
     /// Returns whether this is the root document, whose name is empty.
-    pub(in crate::net) fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         self.name.is_empty()
     }
 
     /// Pins the document in memory until the matching [`unpin`](Loaded::unpin).
-    pub(in crate::net) fn pin(&self) {
+    pub(crate) fn pin(&self) {
         self.pins.fetch_add(1, Ordering::AcqRel);
     }
 
-    pub(in crate::net) fn unpin(&self) {
+    pub(crate) fn unpin(&self) {
         self.pins.fetch_sub(1, Ordering::AcqRel);
     }
 
-    pub(in crate::net) fn is_pinned(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         self.pins.load(Ordering::Acquire) > 0
     }
 
@@ -195,28 +195,28 @@ impl Loaded {
     }
 
     /// Returns the total number of handles opened since the document was loaded.
-    pub(in crate::net) fn open_count(&self) -> u64 {
+    pub(crate) fn open_count(&self) -> u64 {
         self.open_count.load(Ordering::Acquire)
     }
 
     /// Notes that all handles so far belonged to single uses.
-    pub(in crate::net) fn end_single_use(&self) {
+    pub(crate) fn end_single_use(&self) {
         self.single_use_mark.store(self.open_count(), Ordering::Release);
         self.wake_trigger.fire();
     }
 
     /// Returns whether the application had no handle, except for single uses.
-    pub(in crate::net) fn has_only_single_uses(&self) -> bool {
+    pub(crate) fn has_only_single_uses(&self) -> bool {
         self.single_use_mark.load(Ordering::Acquire) == self.open_count()
     }
 
     /// Marks the document as used. Returns `true` only for the first call since it was loaded.
-    pub(in crate::net) fn mark_first_use(&self) -> bool {
+    pub(crate) fn mark_first_use(&self) -> bool {
         !self.was_used.swap(true, Ordering::AcqRel)
     }
 
     /// Marks the document as offered to all peers. Returns `true` only for the first call since it was loaded.
-    pub(in crate::net) fn mark_first_offer(&self) -> bool {
+    pub(crate) fn mark_first_offer(&self) -> bool {
         !self.was_offered.swap(true, Ordering::AcqRel)
     }
 
@@ -228,17 +228,17 @@ impl Loaded {
     }
 
     /// Returns whether the engine has peers.
-    pub(in crate::net) fn has_peers(&self) -> bool {
+    pub(crate) fn has_peers(&self) -> bool {
         !self.sinks().is_empty()
     }
 
-    pub(in crate::net) fn has_handles(&self) -> bool {
+    pub(crate) fn has_handles(&self) -> bool {
         self.handles.load(Ordering::Acquire) > 0
     }
 
     /// Returns the time since the last application access, new update or new peer. Activity is sampled only when this
     /// method is called.
-    pub(in crate::net) fn idle_time(&self) -> Duration {
+    pub(crate) fn idle_time(&self) -> Duration {
         let updates = self.read(|engine| engine.vector().len());
         let activity = (self.access_count(), updates, self.attach_count.load(Ordering::Relaxed));
         let mut active = self.last_activity.lock();
@@ -249,17 +249,17 @@ impl Loaded {
     }
 
     /// Refreshes the estimate of this document's memory use.
-    pub(in crate::net) fn measure(&self) {
+    pub(crate) fn measure(&self) {
         self.read(|engine| self.weight.measure(engine));
     }
 
     /// Records that a substream has closed, so that the next change offers the document again.
-    pub(in crate::net) fn mark_needs_offer(&self) {
+    pub(crate) fn mark_needs_offer(&self) {
         self.needs_offer.store(true, Ordering::SeqCst);
     }
 
     /// Notes that a peer has the document with this state hash.
-    pub(in crate::net) fn record_match(&self, state_hash: u64) {
+    pub(crate) fn record_match(&self, state_hash: u64) {
         self.matched_hash.store(state_hash, Ordering::Relaxed);
         self.wake_trigger.fire();
         self.notify_progress();
@@ -271,13 +271,13 @@ impl Loaded {
     }
 
     /// Returns whether the document is unchanged since it last matched a peer's.
-    pub(in crate::net) fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.matched_hash.load(Ordering::Relaxed) == self.read(Machine::state_hash)
     }
 
     /// Prepares an unused engine for eviction. Returns its state hash and its detached writer, or `None` if it must
     /// stay loaded.
-    pub(in crate::net) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
+    pub(crate) fn evict(&self) -> Option<(u64, Option<ParkedWriter>)> {
         let mut engine = self.engine.try_write()?;
         let engine: &mut Machine = &mut *engine;
         let is_tracked =
@@ -294,17 +294,17 @@ impl Loaded {
     }
 
     /// Signals the deletion to handles, waiting calls and clients. Call it under the engine's lock.
-    pub(in crate::net) fn mark_deleted(&self) {
+    pub(crate) fn mark_deleted(&self) {
         self.deleted.send_replace(true);
         self.notify_end();
     }
 
-    pub(in crate::net) fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         *self.deleted.borrow()
     }
 
     /// Returns whether the host is about to drop the document, or checks it against a deletion.
-    pub(in crate::net) fn is_deletion_pending(&self) -> bool {
+    pub(crate) fn is_deletion_pending(&self) -> bool {
         self.is_suspended.load(Ordering::SeqCst) || self.is_deleted()
     }
 
@@ -319,7 +319,7 @@ impl Loaded {
     }
 
     /// Notes whether a peer lets this host write the document.
-    pub(in crate::net) fn record_grant(&self, peer: &str, may_write: bool) {
+    pub(crate) fn record_grant(&self, peer: &str, may_write: bool) {
         let mut grants = self.grants.lock();
         grants.insert(peer.to_owned(), may_write);
     }
@@ -330,7 +330,7 @@ impl Loaded {
     }
 
     /// Returns an error if every peer that has responded grants this host only read access.
-    pub(in crate::net) fn check_writable(&self) -> Result<(), NodeError> {
+    pub(crate) fn check_writable(&self) -> Result<(), NodeError> {
         if self.is_root() {
             // All members may write the root document.
             return Ok(());
@@ -345,17 +345,17 @@ impl Loaded {
     }
 
     /// Reads the engine.
-    pub(in crate::net) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
         read(&*self.read_lock(&self.engine))
     }
 
     /// Read-locks this document's engine. The caller passes the engine, so that it can be typed or type-erased.
-    pub(in crate::net) fn read_lock<'a, M: ?Sized>(&'a self, engine: &'a RwLock<M>) -> ReadLock<'a, M> {
+    pub(crate) fn read_lock<'a, M: ?Sized>(&'a self, engine: &'a RwLock<M>) -> ReadLock<'a, M> {
         self.waits.read(engine)
     }
 
     /// Locks the engine of this document for a change.
-    pub(in crate::net) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
+    pub(crate) fn write_lock<'a, M: ?Sized>(&self, engine: &'a RwLock<M>) -> RwLockWriteGuard<'a, M> {
         self.waits.write(engine)
     }
 
@@ -371,7 +371,7 @@ impl Loaded {
     }
 
     /// Reads the engine, or returns `None` if its lock is not free within the limit.
-    pub(in crate::net) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
+    pub(crate) fn try_read<R>(&self, limit: Duration, read: impl FnOnce(&Machine) -> R) -> Option<R> {
         let wait = || self.engine.try_read_for(limit);
         let engine = if limit < STALL_THRESHOLD {
             wait()
@@ -383,7 +383,7 @@ impl Loaded {
 
     /// Returns the document's metrics, and its status if the lock is acquired within `limit`. Otherwise returns the
     /// cached metrics, so that one blocked document cannot block the host's status.
-    pub(in crate::net) fn sample_status(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
+    pub(crate) fn sample_status(&self, limit: Duration, now: Duration) -> (Totals, Option<Status>) {
         let (status, warnings) =
             self.try_read(limit, |engine| (engine.status_at(now), warnings_of(&self.name, engine))).unzip();
         let mut last = self.totals.lock();
@@ -408,7 +408,7 @@ impl Loaded {
     }
 
     /// Returns the number of accesses so far.
-    pub(in crate::net) fn access_count(&self) -> u64 {
+    pub(crate) fn access_count(&self) -> u64 {
         self.access_count.load(Ordering::Relaxed)
     }
 
@@ -431,7 +431,7 @@ impl Loaded {
     }
 
     /// Returns a receiver that sees every input from now on.
-    pub(in crate::net) fn progress(&self) -> watch::Receiver<u64> {
+    pub(crate) fn progress(&self) -> watch::Receiver<u64> {
         self.progress.subscribe()
     }
 

@@ -30,9 +30,9 @@ const MIN_PRIORITY: Duration = Duration::from_micros(200);
 
 /// The contention state of one engine's lock.
 #[derive(Default)]
-pub(in crate::net) struct LockWaits {
+pub(crate) struct LockWaits {
     /// The value of [`NetConfig::block_in_place`](crate::NetConfig::block_in_place).
-    pub(in crate::net) blocks_in_place: AtomicBool,
+    pub(crate) blocks_in_place: AtomicBool,
     /// The number of threads that have timed out and are still waiting. While it is nonzero, other threads skip the
     /// timed attempt.
     stalled: AtomicUsize,
@@ -44,7 +44,7 @@ pub(in crate::net) struct LockWaits {
 }
 
 /// An engine that is locked for a read.
-pub(in crate::net) struct ReadLock<'a, M: ?Sized> {
+pub(crate) struct ReadLock<'a, M: ?Sized> {
     // Declared first, so that the read lock is released before the next reader can overtake.
     engine: RwLockReadGuard<'a, M>,
     _lane: Option<Lane<'a>>,

@@ -15,10 +15,10 @@ thread_local! {
 }
 
 /// Marks this thread as running a document's closure, until dropped. It must outlive the lock of the document.
-pub(in crate::net) struct ReentrancyGuard;
+pub(crate) struct ReentrancyGuard;
 
 impl ReentrancyGuard {
-    pub(in crate::net) fn enter(document: &Loaded) -> Result<Self, NodeError> {
+    pub(crate) fn enter(document: &Loaded) -> Result<Self, NodeError> {
         let document = std::ptr::from_ref(document).addr();
         ENTERED_DOCUMENTS.with_borrow_mut(|entered| {
             if entered.contains(&document) {
@@ -61,7 +61,7 @@ impl Loaded {
     }
 
     /// Like `user_read`, but for a waiting call whose access is already recorded.
-    pub(in crate::net) fn guarded_read<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
+    pub(crate) fn guarded_read<R>(&self, read: impl FnOnce(&Machine) -> R) -> Result<R, NodeError> {
         let _guard = ReentrancyGuard::enter(self)?;
         Ok(self.read(read))
     }

@@ -14,26 +14,26 @@ use crate::store::{DocumentInfo, MemoryStore, Store, StoreError, StoreFault};
 const MAX_BATCH_DELAY: Duration = Duration::from_secs(3600);
 
 /// Returns whether no host writes this document to its store. The name decides, so all hosts agree without a setting.
-pub(in crate::net) fn is_volatile(document: &str) -> bool {
+pub(crate) fn is_volatile(document: &str) -> bool {
     document.starts_with("volatile/")
 }
 
 /// A store that several tasks use, one at a time.
-pub(in crate::net) struct StoreHandle {
+pub(crate) struct StoreHandle {
     /// `None` after it was closed.
     store: Mutex<Option<Box<dyn Store>>>,
-    pub(in crate::net) place: String,
+    pub(crate) place: String,
     /// How long updates may be batched before a commit.
-    pub(in crate::net) max_batch_delay: Duration,
-    pub(in crate::net) is_volatile: bool,
+    pub(crate) max_batch_delay: Duration,
+    pub(crate) is_volatile: bool,
     /// Whether the application configured this store. Otherwise it is an in-memory store for evicted documents.
-    pub(in crate::net) is_configured: bool,
+    pub(crate) is_configured: bool,
     /// Whether the store supports named documents.
-    pub(in crate::net) supports_named: bool,
+    pub(crate) supports_named: bool,
     /// The id of this incarnation in the store's change feed.
-    pub(in crate::net) incarnation: u64,
+    pub(crate) incarnation: u64,
     /// The latest sequence number in the change feed.
-    pub(in crate::net) last_change: watch::Sender<u64>,
+    pub(crate) last_change: watch::Sender<u64>,
 }
 
 impl StoreHandle {
@@ -87,7 +87,7 @@ impl StoreHandle {
     }
 
     /// Runs `work` on the blocking thread pool. Returns `None` if the store is closed or has panicked.
-    pub(in crate::net) async fn with<R: Send + 'static>(
+    pub(crate) async fn with<R: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut dyn Store) -> R + Send + 'static,
     ) -> Option<R> {
@@ -115,7 +115,7 @@ impl StoreHandle {
 }
 
 /// Returns the error of a store that can no longer be used.
-pub(in crate::net) fn panic_error(place: &str) -> StoreError {
+pub(crate) fn panic_error(place: &str) -> StoreError {
     let kind = ErrorKind::Other;
     let reason = "the store panicked".to_owned();
     StoreError::new(place, StoreFault::Disk { kind, reason })

@@ -14,17 +14,17 @@ use crate::proto::machine::Machine;
 use crate::proto::{Config, ConfigError, Now};
 
 /// A loaded document with its type.
-pub(in crate::net) struct Document<T: Replicated> {
-    pub(in crate::net) loaded: Arc<Loaded>,
+pub(crate) struct Document<T: Replicated> {
+    pub(crate) loaded: Arc<Loaded>,
     /// The same engine as that of `loaded`.
-    pub(in crate::net) engine: Arc<SharedMachine<Typed<T>>>,
+    pub(crate) engine: Arc<SharedMachine<Typed<T>>>,
     /// The most recent conflicts.
     pub(in crate::net) conflict_log: ConflictLog,
     pub(in crate::net) jobs: Jobs<T>,
 }
 
 /// A type-erased [`Document`]. Tasks use this trait to avoid monomorphization.
-pub(in crate::net) trait AnyDocument: Any + Send + Sync {
+pub(crate) trait AnyDocument: Any + Send + Sync {
     /// Processes one batch of pending conflicts. Returns whether more remain.
     fn examine_conflicts(&self) -> bool;
 
@@ -36,20 +36,20 @@ pub(in crate::net) trait AnyDocument: Any + Send + Sync {
 }
 
 /// The registry's entry for a loaded named document.
-pub(in crate::net) struct Entry {
-    pub(in crate::net) loaded: Arc<Loaded>,
-    pub(in crate::net) typed: Arc<dyn AnyDocument>,
-    pub(in crate::net) make: DocumentFactory,
+pub(crate) struct Entry {
+    pub(crate) loaded: Arc<Loaded>,
+    pub(crate) typed: Arc<dyn AnyDocument>,
+    pub(crate) make: DocumentFactory,
     /// Whether the type is not known.
-    pub(in crate::net) is_untyped: bool,
+    pub(crate) is_untyped: bool,
 }
 
 /// Calls back with whether a document has a value, under its engine's lock. Does nothing for a document of another
 /// type.
-pub(in crate::net) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
+pub(crate) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
 
 /// Creates an empty named document of one type.
-pub(in crate::net) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
+pub(crate) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
 
 impl<T: Replicated> Document<T> {
     pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
@@ -87,11 +87,7 @@ impl<T: Replicated> AnyDocument for Document<T> {
     }
 }
 
-pub(in crate::net) fn make<T: Replicated>(
-    name: &str,
-    config: Config,
-    now: Now,
-) -> Result<Entry, ConfigError> {
+pub(crate) fn make<T: Replicated>(name: &str, config: Config, now: Now) -> Result<Entry, ConfigError> {
     let is_opaque = TypeId::of::<T>() == TypeId::of::<UntypedBytes>();
     let is_untyped = is_opaque || TypeId::of::<T>() == TypeId::of::<UntypedStruct>();
     let engine =
@@ -100,7 +96,7 @@ pub(in crate::net) fn make<T: Replicated>(
     Ok(Entry { typed: Document::new(loaded.clone(), engine), loaded, make: make::<T>, is_untyped })
 }
 
-pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
+pub(crate) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
     Box::new(move |document, callback| {
         if let Some(document) = (document as &dyn Any).downcast_ref::<Document<T>>() {
             let engine = document.loaded.read_lock(&document.engine);
@@ -110,6 +106,6 @@ pub(in crate::net) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> V
 }
 
 /// Returns the factory for an untyped document.
-pub(in crate::net) fn make_untyped(is_struct: bool) -> DocumentFactory {
+pub(crate) fn make_untyped(is_struct: bool) -> DocumentFactory {
     if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }

@@ -26,7 +26,7 @@ pub(in crate::net) struct AwaitedAddress {
 
 impl Hub {
     /// Returns whether the member has never been ready with its store, and lacks the data of a complete member.
-    pub(in crate::net) fn needs_responses(&self) -> bool {
+    pub(crate) fn needs_responses(&self) -> bool {
         let completeness = self.placement.completeness.read();
         let (lacks_donor, is_new) = (completeness.lacks_donor(), completeness.bootstrap.is_new());
         drop(completeness);
@@ -34,7 +34,7 @@ impl Hub {
     }
 
     /// Summarises the [awaited addresses](Self::awaited_addresses).
-    pub(in crate::net) fn unanswered(&self) -> Unanswered {
+    pub(crate) fn unanswered(&self) -> Unanswered {
         self.awaited_addresses().iter().map(|awaited| awaited.state).max().unwrap_or_default()
     }
 
@@ -81,7 +81,7 @@ impl Hub {
     }
 
     /// Returns whether a member has connected recently that is at no configured address, as far as this node knows.
-    pub(in crate::net) fn has_new_unlisted_link(&self, links: &Links) -> bool {
+    pub(crate) fn has_new_unlisted_link(&self, links: &Links) -> bool {
         let is_listed = |name: &str| {
             links.peers.numbered().any(|(_, target)| links.peers.last_name_at(target) == Some(name))
         };
@@ -99,7 +99,7 @@ impl Hub {
             && links.peers.numbered().all(|(_, target)| self.is_local(target) || is_retired(target))
     }
 
-    pub(in crate::net) fn lists_itself(&self, links: &Links) -> bool {
+    pub(crate) fn lists_itself(&self, links: &Links) -> bool {
         links.peers.numbered().any(|(_, target)| self.is_local(target))
     }
 

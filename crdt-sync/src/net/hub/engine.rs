@@ -21,11 +21,11 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::net::document::dirty::Urgency;
+use crate::host::net::document::dirty::Urgency;
+use crate::host::proto::multidoc::eviction::OfferScope;
 use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::eviction::OfferScope;
 use crate::proto::{Event, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
@@ -53,7 +53,7 @@ struct Effects {
 
 impl Loaded {
     /// Passes an input of a task to the engine, and performs the actions that it requests.
-    pub(in crate::net) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+    pub(crate) fn input<R>(&self, hub: &Hub, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         let engine = self.engine.try_write().unwrap_or_else(|| {
             // The status counts the inputs that wait for a lock. The usual input does not pay for this count.
             let _waiting = hub.inbound.begin_wait();
@@ -98,7 +98,7 @@ impl Loaded {
     }
 
     /// Takes an output from the engine, such as frames for a peer. A waiting thread gets the lock next.
-    pub(in crate::net) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
+    pub(crate) fn output<R>(&self, hub: &Hub, output: impl FnOnce(&mut Machine, Now) -> R) -> R {
         self.output_locked(hub, self.write_lock(&self.engine), output)
     }
 
@@ -130,7 +130,7 @@ impl Loaded {
     }
 
     /// Accepts writes again, if the document was shut down.
-    pub(in crate::net) fn reopen(&self, hub: &Hub) {
+    pub(crate) fn reopen(&self, hub: &Hub) {
         let was_closed = self.is_closed.swap(false, Ordering::AcqRel);
         if was_closed {
             self.is_shut_down.send_replace(false);
@@ -139,7 +139,7 @@ impl Loaded {
     }
 
     /// Makes a *draft* an ordinary document. A draft is an empty document that neither the store nor the peers know of.
-    pub(in crate::net) fn promote_draft(&self, hub: &Hub) {
+    pub(crate) fn promote_draft(&self, hub: &Hub) {
         if !self.is_draft.load(Ordering::Acquire) {
             return;
         }

@@ -95,7 +95,7 @@ impl Hub {
         }
     }
 
-    pub(in crate::net) fn log_not_loaded(&self, document: &str, error: &dyn Display) {
+    pub(crate) fn log_not_loaded(&self, document: &str, error: &dyn Display) {
         if let Some(count) = self.warnings.admit(Warning::DocumentNotLoaded, document) {
             tracing::error!(
                 node = %self.name,
@@ -108,7 +108,7 @@ impl Hub {
         }
     }
 
-    pub(in crate::net) fn log_id_not_stored(&self, document: &str, error: &dyn Display) {
+    pub(crate) fn log_id_not_stored(&self, document: &str, error: &dyn Display) {
         if let Some(count) = self.warnings.admit(Warning::IdNotStored, ()) {
             tracing::warn!(
                 document,

@@ -1,25 +1,15 @@
 //! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
 //!
-//! - `catalog`: finds documents by name
-//! - `placement`: applies the placement to the links
-//! - `backlogs`: the documents that each peer lacks
 //! - `log`: logs the events of engines, and the errors of links
 //! - `engine`: calls an engine, and performs the actions that it requests
 //! - `peers`: connects peers to an engine, and disconnects them
-//! - `link_context`: exposes one link to the replication policy; opens and closes substreams
 //! - `awaited`: the configured addresses that a join waits for
-//! - `host_context`: exposes the host to the rules for replica hosts
 //! - `store_task`: lets an abort cancel the store's task
 
 mod awaited;
-mod backlogs;
-mod catalog;
 mod engine;
-mod host_context;
-mod link_context;
 mod log;
 mod peers;
-mod placement;
 mod store_task;
 
 use std::collections::BTreeMap;
@@ -35,18 +25,12 @@ use tracing::Instrument;
 
 use self::store_task::StoreTask;
 use super::config::NetConfig;
-use super::document::access::{Access, AccessRule};
-use super::document::dirty::DirtySet;
 use super::document::loaded::Loaded;
 use super::document::loaded::PeerSink;
-use super::document::placed::PlacementState;
 use super::document::presence::Presences;
-use super::document::registry::{DocumentGuard, Documents};
 use super::document::store::StoreHandle;
-use super::document::tombstones::SharedTombstones;
 use super::env;
 use super::error::NodeError;
-use super::link::calls::IncomingCall;
 use super::link::connection::Link;
 use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
@@ -62,11 +46,17 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
+use crate::host::net::document::access::{Access, AccessRule};
+use crate::host::net::document::dirty::DirtySet;
+use crate::host::net::document::placed::PlacementState;
+use crate::host::net::document::registry::{DocumentGuard, Documents};
+use crate::host::net::document::tombstones::SharedTombstones;
+use crate::host::net::link::calls::IncomingCall;
+use crate::host::proto::multidoc::backlog::Backlog;
 use crate::net::document::node_task::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::backlog::Backlog;
 use crate::proto::{Now, PeerId};
 
 /// The maximum number of events by which a subscriber may lag. The first subscription preallocates the whole buffer.
@@ -76,62 +66,62 @@ const MAX_SUBSCRIBER_EVENTS: usize = 1 << 20;
 ///
 /// The table of links has its own lock. No task holds a lock across an await, or this one together with that of
 /// an engine. The locks inside `trust` are held only to copy or replace a value.
-pub(super) struct Hub {
-    pub(super) name: String,
-    pub(super) cluster: String,
+pub(crate) struct Hub {
+    pub(crate) name: String,
+    pub(crate) cluster: String,
     /// A random id chosen at startup. It distinguishes a restarted peer from one that dials twice.
     pub(super) incarnation: [u8; 16],
-    pub(super) net: NetConfig,
+    pub(crate) net: NetConfig,
     pub(super) endpoint: quinn::Endpoint,
     pub(super) trust: Trust,
     pub(super) runtime: NodeRuntime,
-    pub(super) max_frame: usize,
+    pub(crate) max_frame: usize,
     pub(super) handshake_gate: HandshakeGate,
-    pub(super) store_health: StoreHealth,
+    pub(crate) store_health: StoreHealth,
     pub(super) clock: ClockWatch,
     pub(super) inbound: Inbound,
-    pub(super) warnings: WarningLimits,
+    pub(crate) warnings: WarningLimits,
     /// Whether the system has closed the socket, and there is no new one yet.
     pub(super) socket_lost: AtomicBool,
     /// The validity of the current certificate.
     validity: Mutex<Option<Validity>>,
     /// The root document, whose name is empty. Its engine also maintains the member list.
-    pub(super) root: Arc<Loaded>,
+    pub(crate) root: Arc<Loaded>,
     /// Whether the application uses the root document.
-    pub(super) has_root: bool,
+    pub(crate) has_root: bool,
     /// The documents with a name.
-    pub(super) documents: Documents,
+    pub(crate) documents: Documents,
     /// Wakes the task that looks for idle documents.
-    pub(super) documents_changed: Notify,
-    pub(super) dirty: DirtySet,
+    pub(crate) documents_changed: Notify,
+    pub(crate) dirty: DirtySet,
     pub(super) presences: Presences,
-    pub(super) tombstones: SharedTombstones,
-    pub(super) store_handle: Arc<StoreHandle>,
+    pub(crate) tombstones: SharedTombstones,
+    pub(crate) store_handle: Arc<StoreHandle>,
     pub(super) store_task: Arc<StoreTask>,
     /// The in-memory store for evicted volatile documents.
-    pub(super) volatile_store: Arc<StoreHandle>,
+    pub(crate) volatile_store: Arc<StoreHandle>,
     /// Whether the host also keeps documents that it never opened.
-    pub(super) keeps_all: bool,
+    pub(crate) keeps_all: bool,
     /// Whether the node is configured to evict unreachable members.
-    pub(super) evicts_members: bool,
+    pub(crate) evicts_members: bool,
     /// Whether the node links to its neighbours only.
-    pub(super) few_links: bool,
+    pub(crate) few_links: bool,
     access: Option<AccessRule>,
-    pub(super) placement: PlacementState,
+    pub(crate) placement: PlacementState,
     /// Each running creation holds this lock for reading. A new link waits for them, because its peer can be their next owner.
-    pub(super) creations: tokio::sync::RwLock<()>,
+    pub(crate) creations: tokio::sync::RwLock<()>,
     /// Passes the calls of other hosts to the program.
-    pub(super) incoming_calls: Mutex<Option<mpsc::Sender<IncomingCall>>>,
+    pub(crate) incoming_calls: Mutex<Option<mpsc::Sender<IncomingCall>>>,
     /// Whether a peer has rejected this node as retired.
     pub(super) rejected_as_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.
-    pub(super) reclaims_rights: AtomicBool,
-    pub(super) is_stop_announced: AtomicBool,
+    pub(crate) reclaims_rights: AtomicBool,
+    pub(crate) is_stop_announced: AtomicBool,
     pub(super) had_validated_clients: AtomicBool,
     links: Mutex<Links>,
     /// The backlogs of disconnected peers, by name.
-    pub(super) offline_backlogs: Mutex<BTreeMap<String, Backlog>>,
-    pub(super) started: Instant,
+    pub(crate) offline_backlogs: Mutex<BTreeMap<String, Backlog>>,
+    pub(crate) started: Instant,
     next_peer: AtomicU64,
     stopping: AtomicBool,
     wants_links: AtomicBool,
@@ -232,7 +222,7 @@ impl Hub {
 
     /// Returns the current time for the engine. Call it under the engine's lock. A time that was read before
     /// waiting for the lock could be earlier than the engine's last one.
-    pub(super) fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         let now = Now { mono: self.runtime.instant() - self.started, wall_ms: env::wall_ms_of(&self.name) };
         if let Some(by_ms) = self.clock.detect_step(now)
             && let Some(count) = self.warnings.admit(Warning::ClockStep, ())
@@ -249,21 +239,21 @@ impl Hub {
     }
 
     /// Returns a callback that records transferred bytes as progress on a link.
-    pub(super) fn progress_recorder(&self, flow: &Flow) -> impl Fn(usize) {
+    pub(crate) fn progress_recorder(&self, flow: &Flow) -> impl Fn(usize) {
         |bytes| flow.add(bytes, || self.started.elapsed())
     }
 
     /// Reads the root document's engine.
-    pub(super) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&Machine) -> R) -> R {
         self.root.read(read)
     }
 
     /// Passes an input to the root document's engine.
-    pub(super) fn input<R>(&self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+    pub(crate) fn input<R>(&self, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
         self.root.input(self, input)
     }
 
-    pub(super) fn links(&self) -> MutexGuard<'_, Links> {
+    pub(crate) fn links(&self) -> MutexGuard<'_, Links> {
         self.links.lock()
     }
 
@@ -274,12 +264,12 @@ impl Hub {
     }
 
     /// Returns whether the loaded documents exceed the memory budget.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.documents.bytes() > self.net.awake_bytes
     }
 
     /// Closes a link after a protocol violation by its peer, unless it is already closed.
-    pub(super) fn reject_link(&self, link: &Link, error: LinkError) {
+    pub(crate) fn reject_link(&self, link: &Link, error: LinkError) {
         let (close, error) = match error {
             LinkError::Protocol(PeerError::OutdatedStore { is_ours: true }) => {
                 (Close::OwnStoreOutdated, LinkError::OutdatedStore { name: self.name.clone() })
@@ -346,7 +336,7 @@ impl Hub {
     }
 
     /// Records that a document cannot be replicated with a peer. The link and its other documents are unaffected.
-    pub(super) fn report_document_error(
+    pub(crate) fn report_document_error(
         &self,
         document: &Loaded,
         (name, address): (String, SocketAddr),
@@ -358,7 +348,7 @@ impl Hub {
     }
 
     /// Stops replicating a document with a peer that its engine has rejected.
-    pub(in crate::net) fn reject_peer(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
+    pub(crate) fn reject_peer(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
         if !document.is_root() && matches!(error, PeerError::Undecodable { .. }) {
             self.documents.record_type_mismatch(self.key_of(&document.name));
         }
@@ -389,13 +379,13 @@ impl Hub {
     }
 
     /// Interrupts all dial backoffs, because the cause of earlier failures may be gone.
-    pub(super) fn retry_now(&self) {
+    pub(crate) fn retry_now(&self) {
         self.retry_now.send_replace(());
         self.links_changed();
     }
 
     /// Returns a peer's permission for a named document. Only the document's replica hosts have access.
-    pub(super) fn access(&self, peer: &str, document: &str) -> Access {
+    pub(crate) fn access(&self, peer: &str, document: &str) -> Access {
         if self.placement.holds(peer, document) {
             self.apply_access_rule(peer, document)
         } else {
@@ -404,7 +394,7 @@ impl Hub {
     }
 
     /// Returns a peer's permission in a substream. A former replica host retains access for its handoff.
-    pub(super) fn substream_access(&self, link: &Link, document: &str) -> Access {
+    pub(crate) fn substream_access(&self, link: &Link, document: &str) -> Access {
         if self.allows_substream(link, document) {
             self.apply_access_rule(&link.name, document)
         } else {
@@ -412,28 +402,28 @@ impl Hub {
         }
     }
 
-    fn apply_access_rule(&self, peer: &str, document: &str) -> Access {
+    pub(crate) fn apply_access_rule(&self, peer: &str, document: &str) -> Access {
         self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
     }
 
     /// Returns whether a peer may delete a document. An access rule needs the name, so it denies the deletion of an
     /// unknown name.
-    pub(super) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
+    pub(crate) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
         document
             .map_or(self.access.is_none(), |document| self.apply_access_rule(peer, document) == Access::Write)
     }
 
-    pub(super) fn may_see(&self, peer: &str, document: &str) -> bool {
+    pub(crate) fn may_see(&self, peer: &str, document: &str) -> bool {
         self.access(peer, document) != Access::None
     }
 
     /// Returns all documents in memory.
-    pub(super) fn loaded(&self) -> Vec<DocumentGuard> {
+    pub(crate) fn loaded(&self) -> Vec<DocumentGuard> {
         std::iter::once(DocumentGuard::new(self.root.clone())).chain(self.documents.loaded()).collect()
     }
 
     /// Calls `each` with every link, without the lock on their table.
-    pub(super) fn each_link(&self, mut each: impl FnMut(&Arc<Link>)) {
+    pub(crate) fn each_link(&self, mut each: impl FnMut(&Arc<Link>)) {
         let links: Vec<_> = self.links().live.values().cloned().collect();
         for link in &links {
             each(link);
@@ -453,7 +443,7 @@ impl Hub {
     }
 
     /// Returns an id for a new connection. Ids are never used again.
-    pub(super) fn next_peer(&self) -> PeerId {
+    pub(crate) fn next_peer(&self) -> PeerId {
         PeerId(self.next_peer.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -468,7 +458,7 @@ impl Hub {
     }
 
     /// Returns whether the node rejects new work, because its shutdown has begun.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
@@ -476,7 +466,7 @@ impl Hub {
     ///
     /// Members reject a retired node immediately, so each stable link cancels out one peer's rejection. Thus no single
     /// peer can block a connected node's writes, and retired nodes cannot vouch for each other.
-    pub(in crate::net) fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         if !self.rejected_as_retired.load(Ordering::Acquire) {
             return false;
         }
@@ -487,20 +477,20 @@ impl Hub {
 
     /// Stops the evictions of the root's engine, because the cluster has named documents. Their escrow rights and their placement
     /// assume that a departed member has no data.
-    pub(super) fn disable_eviction(&self, root: &mut Machine) {
+    pub(crate) fn disable_eviction(&self, root: &mut Machine) {
         if root.disable_eviction() {
             tracing::error!(node = %self.name, hint = "use `retire_after`", "eviction disabled, the cluster has named documents");
         }
     }
 
     /// Returns the address that the node listens on.
-    pub(in crate::net) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         self.endpoint.local_addr().unwrap_or(unspecified)
     }
 
     /// Returns an error if the node rejects new work.
-    pub(super) fn check_running(&self) -> Result<(), NodeError> {
+    pub(crate) fn check_running(&self) -> Result<(), NodeError> {
         if self.is_stopped() { Err(NodeError::Stopped) } else { Ok(()) }
     }
 
@@ -535,7 +525,7 @@ impl Hub {
     }
 
     /// Returns a receiver that becomes `true` when the node has terminated.
-    pub(super) fn ended(&self) -> watch::Receiver<bool> {
+    pub(crate) fn ended(&self) -> watch::Receiver<bool> {
         self.ended.subscribe()
     }
 
@@ -549,7 +539,7 @@ impl Hub {
     }
 
     /// Returns whether there is a link to this name, or to this address.
-    pub(super) fn is_linked(&self, name: Option<&str>, address: Option<SocketAddr>) -> bool {
+    pub(crate) fn is_linked(&self, name: Option<&str>, address: Option<SocketAddr>) -> bool {
         let links = self.links();
         if name.is_some_and(|name| links.live.contains_key(name)) {
             return true;
@@ -561,12 +551,12 @@ impl Hub {
 /// The futures of the public API. Callers can await them on any executor.
 impl Hub {
     /// Polls a future in the context of the node's runtime. Timers and the store need one.
-    pub(super) async fn enter<F: Future>(&self, future: F) -> F::Output {
+    pub(crate) async fn enter<F: Future>(&self, future: F) -> F::Output {
         self.runtime.enter(future).await
     }
 
     /// Like `enter`, but boxes the future so that it is compiled only once.
-    pub(super) fn boxed<'a, T: 'a>(
+    pub(crate) fn boxed<'a, T: 'a>(
         &'a self,
         future: impl Future<Output = T> + Send + 'a,
     ) -> env::BoxFuture<'a, T> {
@@ -578,7 +568,7 @@ impl Hub {
 ///
 /// The task runs on the node's runtime, because users call from any thread. Its log messages
 /// name the node.
-pub(super) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn spawn(hub: &Arc<Hub>, task: impl Future<Output = ()> + Send + 'static) {
     let mut ended = hub.ended();
     let until_end = async move {
         tokio::select! {

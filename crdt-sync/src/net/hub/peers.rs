@@ -13,7 +13,7 @@ impl Loaded {
     /// Adds a peer, which `connect` connects to the engine. From now on, the engine wakes `sink` when it has data for
     /// the peer. The caller takes this data with [`output`](Loaded::output) and passes received frames to
     /// [`input`](Loaded::input).
-    pub(in crate::net) fn attach(
+    pub(crate) fn attach(
         &self,
         hub: &Hub,
         peer: PeerId,
@@ -36,7 +36,7 @@ impl Loaded {
     ///
     /// Returns `None` while the peer's lineage is unknown. Until then, call it under the engine's lock after each input
     /// from the peer.
-    pub(in crate::net) fn reject_deleted_copy(
+    pub(crate) fn reject_deleted_copy(
         &self,
         hub: &Hub,
         (engine, now): (&mut Machine, Now),
@@ -56,7 +56,7 @@ impl Loaded {
     }
 
     /// Disconnects a peer from the engine.
-    pub(in crate::net) fn detach(&self, hub: &Hub, peer: PeerId) {
+    pub(crate) fn detach(&self, hub: &Hub, peer: PeerId) {
         self.detach_for(hub, peer, Disconnect::Closed);
     }
 

@@ -10,8 +10,8 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::open_calls::Calls;
-use super::substreams::Substreams;
+use crate::host::net::link::open_calls::Calls;
+use crate::host::net::link::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
 use crate::net::status::report::{LinkStatus, Traffic};
@@ -37,26 +37,26 @@ const PING: u8 = 0;
 const PONG: u8 = 1;
 
 /// A connection that both sides agreed to keep.
-pub(in crate::net) struct Link {
-    pub(in crate::net) peer: PeerId,
-    pub(in crate::net) name: String,
+pub(crate) struct Link {
+    pub(crate) peer: PeerId,
+    pub(crate) name: String,
     /// Identifies the peer's incarnation, which changes on every restart.
     pub(in crate::net) incarnation: [u8; 16],
-    pub(in crate::net) connection: Connection,
+    pub(crate) connection: Connection,
     /// Whether this node dialled it.
-    pub(in crate::net) dialled: bool,
+    pub(crate) dialled: bool,
     /// When both sides agreed to keep the connection.
     pub(in crate::net) since: Instant,
     /// Wakes the writer when there may be something to send.
     pub(in crate::net) wake: Notify,
-    pub(in crate::net) frames_sent: AtomicU64,
-    pub(in crate::net) frames_received: AtomicU64,
+    pub(crate) frames_sent: AtomicU64,
+    pub(crate) frames_received: AtomicU64,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) queued_bytes: AtomicUsize,
     /// The substreams for named documents.
-    pub(in crate::net) substreams: Arc<Substreams>,
-    pub(in crate::net) calls: Calls,
-    pub(in crate::net) activity: Arc<Activity>,
+    pub(crate) substreams: Arc<Substreams>,
+    pub(crate) calls: Calls,
+    pub(crate) activity: Arc<Activity>,
     /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
     /// Whether the root engine has accepted the peer's hello.
@@ -120,7 +120,7 @@ impl Link {
     }
 
     /// Returns the address of the peer.
-    pub(in crate::net) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         canonical(self.connection.remote_address())
     }
 
@@ -131,12 +131,12 @@ impl Link {
 
     /// Waits until the peer's hello is accepted. The other streams are read only then, because a rejected peer must leave
     /// neither data nor a member entry.
-    pub(in crate::net) async fn greeted(&self) {
+    pub(crate) async fn greeted(&self) {
         // The link owns the sender, so the channel stays open.
         let _ = self.is_greeted.subscribe().wait_for(|is_greeted| *is_greeted).await;
     }
 
-    pub(in crate::net) fn close(&self, reason: Close, message: &str) {
+    pub(crate) fn close(&self, reason: Close, message: &str) {
         self.connection.close(reason.code(), message.as_bytes());
     }
 
@@ -209,7 +209,7 @@ impl Link {
 
     /// Pings the peer, and returns whether it responds. Earlier packets do not prove liveness, because their sender may
     /// have died since.
-    pub(in crate::net) async fn probe(&self) -> bool {
+    pub(crate) async fn probe(&self) -> bool {
         let sequence = self.last_ping.fetch_add(1, Ordering::Relaxed) + 1;
         let mut pongs = self.last_pong.subscribe();
         let interval = (PROBE_TIMEOUT + self.activity.timeout_margin()) / PROBE_ATTEMPTS;

@@ -3,17 +3,11 @@
 //! - `outage`: the failed dials to one address
 //! - `peer_table`: addresses to dial, and former peers
 //! - `overload`: paces dials after slow handshakes
-//! - `substreams`: the named documents on one connection
-//! - `open_calls`: the calls that wait for a response
 //! - `connection`: one connection to a peer
-//! - `calls`: requests between the programs of two hosts
 //! - `table`: all connections
 
-pub(super) mod calls;
-pub(super) mod connection;
-mod open_calls;
+pub(crate) mod connection;
 pub(super) mod outage;
 pub(super) mod overload;
-pub(super) mod peer_table;
-pub(super) mod substreams;
+pub(crate) mod peer_table;
 pub(super) mod table;

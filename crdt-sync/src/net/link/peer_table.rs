@@ -25,7 +25,7 @@ const BAN_DURATION: Duration = Duration::from_secs(10);
 
 /// The addresses to dial, and the known peers.
 #[derive(Default)]
-pub(in crate::net) struct PeerTable {
+pub(crate) struct PeerTable {
     /// The addresses to dial, by numbers that are never reused.
     targets: BTreeMap<u64, DialTarget>,
     next_target: u64,
@@ -41,9 +41,9 @@ pub(in crate::net) struct PeerTable {
 
 /// An address that this node dials.
 #[derive(Clone, Debug)]
-pub(in crate::net) struct DialTarget {
+pub(crate) struct DialTarget {
     /// `host:port`.
-    pub(in crate::net) host: String,
+    pub(crate) host: String,
     /// The name that the peer must have, if one was configured.
     pub(in crate::net) expected: Option<String>,
     /// The address of the host. It is unknown until the first lookup.
@@ -57,18 +57,18 @@ pub(in crate::net) struct DialTarget {
     /// Interrupts the backoff when the address changes, the target is removed or a dial is requested.
     pub(in crate::net) wake: Arc<Notify>,
     /// The name of the peer at this address, if known.
-    pub(in crate::net) name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Whether the peer was found at another address later. Another peer may have this address now.
     pub(in crate::net) is_name_stale: bool,
-    pub(in crate::net) phase: DialPhase,
-    pub(in crate::net) failure: Option<Failure>,
+    pub(crate) phase: DialPhase,
+    pub(crate) failure: Option<Failure>,
     /// The failed dials since the last link. Unlike `failure`, it ends with the next link.
     pub(in crate::net) outage: Option<Outage>,
 }
 
 /// The state of dialling.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::net) enum DialPhase {
+pub(crate) enum DialPhase {
     /// The node does not dial: there is a link, or links to the peer are not allowed.
     #[default]
     Idle,
@@ -81,15 +81,15 @@ pub(in crate::net) enum DialPhase {
 
 /// The connection history of a peer that has presented its certificate.
 #[derive(Clone, Debug)]
-pub(in crate::net) struct PeerHistory {
+pub(crate) struct PeerHistory {
     /// The last known address.
     pub(in crate::net) address: SocketAddr,
     /// The number of connections to this peer that were kept.
-    pub(in crate::net) link_count: u64,
+    pub(crate) link_count: u64,
     /// The time of the last packet on a connection that has ended.
-    pub(in crate::net) last_received: Option<Instant>,
+    pub(crate) last_received: Option<Instant>,
     /// How the last connection has ended.
-    pub(in crate::net) last_end: Option<Disconnect>,
+    pub(crate) last_end: Option<Disconnect>,
     pub(in crate::net) failure: Option<Failure>,
     /// The time of the last change of this entry.
     updated_at: Instant,
@@ -97,7 +97,7 @@ pub(in crate::net) struct PeerHistory {
 
 /// The last error, and its time.
 #[derive(Clone, Debug)]
-pub(in crate::net) struct Failure {
+pub(crate) struct Failure {
     pub(in crate::net) error: LinkError,
     pub(in crate::net) at: Instant,
 }
@@ -271,7 +271,7 @@ impl PeerTable {
 
     /// Returns the targets to report: one for each peer that was found at a configured host, or the host if
     /// no peer was found.
-    pub(in crate::net) fn targets(&self) -> impl Iterator<Item = &DialTarget> {
+    pub(crate) fn targets(&self) -> impl Iterator<Item = &DialTarget> {
         self.targets
             .iter()
             .filter(|(number, target)| self.is_reported(**number, target))
@@ -301,7 +301,7 @@ impl PeerTable {
     }
 
     /// Returns all targets with their numbers.
-    pub(in crate::net) fn numbered(&self) -> impl Iterator<Item = (u64, &DialTarget)> {
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u64, &DialTarget)> {
         self.targets.iter().map(|(number, target)| (*number, target))
     }
 
@@ -383,7 +383,7 @@ impl PeerTable {
         }
     }
 
-    pub(in crate::net) fn known(&self) -> &BTreeMap<String, PeerHistory> {
+    pub(crate) fn known(&self) -> &BTreeMap<String, PeerHistory> {
         &self.known
     }
 

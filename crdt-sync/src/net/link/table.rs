@@ -18,9 +18,9 @@ use crate::net::transport::socket;
 
 /// The connections of a node.
 #[derive(Default)]
-pub(in crate::net) struct Links {
+pub(crate) struct Links {
     /// The current links by the name of the peer.
-    pub(in crate::net) live: BTreeMap<String, Arc<Link>>,
+    pub(crate) live: BTreeMap<String, Arc<Link>>,
     /// The peers that are blocked by a simulated partition.
     pub(in crate::net) partitioned: BTreeSet<String>,
     /// Whether a simulated partition blocks all peers.
@@ -34,7 +34,7 @@ pub(in crate::net) struct Links {
     /// For each peer, the last time at which a link failed because one side has retired the other.
     pub(in crate::net) split_from: BTreeMap<String, Instant>,
     /// The known state of each peer.
-    pub(in crate::net) peers: PeerTable,
+    pub(crate) peers: PeerTable,
     /// Counts of connections. The number of open ones is not kept here.
     pub(in crate::net) counts: Connections,
     pub(in crate::net) handshake_times: HandshakeTimes,
@@ -76,7 +76,7 @@ impl Links {
     }
 
     /// Returns whether this target has a link.
-    pub(in crate::net) fn is_connected(&self, target: &DialTarget) -> bool {
+    pub(crate) fn is_connected(&self, target: &DialTarget) -> bool {
         if !target.is_name_stale && target.name.as_ref().is_some_and(|name| self.live.contains_key(name)) {
             return true;
         }
@@ -85,7 +85,7 @@ impl Links {
     }
 
     /// Returns whether a peer runs at any configured address, and one side rejects the other.
-    pub(in crate::net) fn is_rejected(&self) -> bool {
+    pub(crate) fn is_rejected(&self) -> bool {
         self.peers.numbered().any(|(_, target)| self.is_rejected_at(target))
     }
 

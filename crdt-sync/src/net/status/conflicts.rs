@@ -86,7 +86,7 @@ pub struct ConflictCounts {
 
 /// A document's conflict counts, and its queue of conflicts to inspect. Independent of the document's type.
 #[derive(Default)]
-pub(in crate::net) struct ConflictWatch {
+pub(crate) struct ConflictWatch {
     state: Mutex<WatchState>,
     changed: Notify,
 }
@@ -117,7 +117,7 @@ impl ConflictWatch {
     }
 
     /// Requests a search of the whole document. Stores and state transfers bring conflicts without an event.
-    pub(in crate::net) fn request_search(&self) {
+    pub(crate) fn request_search(&self) {
         self.state().needs_search = true;
         self.changed.notify_one();
     }
@@ -133,7 +133,7 @@ impl ConflictWatch {
         self.changed.notify_one();
     }
 
-    pub(in crate::net) fn counts(&self) -> ConflictCounts {
+    pub(crate) fn counts(&self) -> ConflictCounts {
         self.state().counts
     }
 
@@ -295,7 +295,7 @@ impl ConflictCounts {
 }
 
 /// Returns the number of open conflicts that a search of the whole document lists.
-pub(in crate::net) fn count_open<T: Replicated>(doc: &Doc<T>) -> usize {
+pub(crate) fn count_open<T: Replicated>(doc: &Doc<T>) -> usize {
     doc.find_conflicts().iter().flat_map(|conflict| &conflict.others).take(MAX_RECORDS).count()
 }
 

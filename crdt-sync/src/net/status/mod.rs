@@ -12,12 +12,12 @@
 //! - `report`: peers, connections and traffic
 
 pub(super) mod clock;
-pub(super) mod conflicts;
+pub(crate) mod conflicts;
 pub(super) mod inbound;
 pub(super) mod join_obstacles;
 pub(super) mod notice;
-pub(super) mod readiness;
-pub(super) mod report;
-pub(super) mod store_health;
-pub(super) mod totals;
-pub(super) mod warnings;
+pub(crate) mod readiness;
+pub(crate) mod report;
+pub(crate) mod store_health;
+pub(crate) mod totals;
+pub(crate) mod warnings;

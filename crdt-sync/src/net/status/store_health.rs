@@ -41,7 +41,7 @@ impl fmt::Display for Health {
 
 /// The state of the store.
 #[derive(Default)]
-pub(in crate::net) struct StoreHealth {
+pub(crate) struct StoreHealth {
     failing: watch::Sender<Option<(Instant, StoreError)>>,
     /// Whether the store has lost data that it had acknowledged.
     has_lost_data: watch::Sender<bool>,
@@ -55,7 +55,7 @@ pub(in crate::net) struct StoreHealth {
 }
 
 impl StoreHealth {
-    pub(in crate::net) fn health(&self) -> Health {
+    pub(crate) fn health(&self) -> Health {
         match &*self.failing.borrow() {
             None => Health::Healthy,
             Some((begin, error)) => {

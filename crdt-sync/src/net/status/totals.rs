@@ -7,18 +7,18 @@ use crate::proto::{Counters, LimitUse, PeerState, PeerStatus, Status};
 
 /// The document metrics that do not depend on a connection.
 #[derive(Clone, Debug, Default)]
-pub(in crate::net) struct Totals {
+pub(crate) struct Totals {
     pub(in crate::net) counters: Counters,
-    pub(in crate::net) conflicts: ConflictCounts,
-    pub(in crate::net) updates: u64,
-    pub(in crate::net) unreadable: usize,
+    pub(crate) conflicts: ConflictCounts,
+    pub(crate) updates: u64,
+    pub(crate) unreadable: usize,
     pub(in crate::net) expired: usize,
     /// The highest use of each limit.
     pub(in crate::net) limits: Vec<LimitUse>,
     pub(in crate::net) store_cloned: bool,
-    pub(in crate::net) stranded_rights: u128,
+    pub(crate) stranded_rights: u128,
     /// For each kind of warning about the content of a document, the last one.
-    pub(in crate::net) warnings: Vec<Reason>,
+    pub(crate) warnings: Vec<Reason>,
 }
 
 /// Returns the warnings about the content of a document.
@@ -58,7 +58,7 @@ impl Totals {
         }
     }
 
-    pub(in crate::net) fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.counters.add(&other.counters);
         self.conflicts.add(&other.conflicts);
         self.updates += other.updates;
@@ -96,8 +96,8 @@ impl Totals {
 
 /// The metrics of idle documents, which have no pending work and nothing to replicate.
 #[derive(Clone, Debug, Default)]
-pub(in crate::net) struct IdleStats {
-    pub(in crate::net) totals: Totals,
+pub(crate) struct IdleStats {
+    pub(crate) totals: Totals,
     replicas: usize,
     log_len: u64,
     log_bytes: usize,
@@ -105,7 +105,7 @@ pub(in crate::net) struct IdleStats {
 
 impl IdleStats {
     /// Returns `None` unless the document is idle, because these metrics would then omit part of its status.
-    pub(in crate::net) fn of(totals: Totals, status: &Status) -> Option<Self> {
+    pub(crate) fn of(totals: Totals, status: &Status) -> Option<Self> {
         let Status { replicas, log_len, log_bytes, .. } = *status;
         let is_busy = status.partial || status.frozen || status.held > 0 || status.donor_walks > 0;
         let is_in_sync = |peer: &PeerStatus| peer.state == PeerState::Live && peer.too_large.is_none();
@@ -114,7 +114,7 @@ impl IdleStats {
         (!is_busy && peers_idle && is_stored).then_some(Self { totals, replicas, log_len, log_bytes })
     }
 
-    pub(in crate::net) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
+    pub(crate) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
         let mut sum = Self::default();
         for other in all {
             sum.totals.add(&other.totals);

@@ -17,7 +17,7 @@ const MAX_SUBJECTS: usize = 64;
 
 /// A kind of log event that can recur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::net) enum Warning {
+pub(crate) enum Warning {
     ClockStep,
     ClockSkew,
     DialFailed,
@@ -41,7 +41,7 @@ pub(in crate::net) enum Warning {
 
 /// The recent warnings of one node. No other lock is taken under this one, so any task can use it.
 #[derive(Debug, Default)]
-pub(in crate::net) struct WarningLimits(Mutex<BTreeMap<Warning, Subjects>>);
+pub(crate) struct WarningLimits(Mutex<BTreeMap<Warning, Subjects>>);
 
 #[derive(Debug, Default)]
 struct Subjects {
@@ -59,7 +59,7 @@ struct Occurrences {
 impl WarningLimits {
     /// Counts an occurrence. If the caller should log it, returns the number of occurrences since the last logged one with this
     /// subject, which is usually a peer and a cause.
-    pub(in crate::net) fn admit(&self, warning: Warning, subject: impl Hash) -> Option<u64> {
+    pub(crate) fn admit(&self, warning: Warning, subject: impl Hash) -> Option<u64> {
         let mut hasher = DefaultHasher::new();
         subject.hash(&mut hasher);
         let now = env::instant();

@@ -10,7 +10,7 @@ use crate::net::tls::certs::Identity;
 use crate::net::transport::link_error::Close;
 use crate::net::transport::trust::explain;
 
-pub(in crate::net) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, NodeError> {
+pub(crate) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, NodeError> {
     let target = DialTarget::new(address, None);
     hub.check_running()?;
     if !target.is_address() {
@@ -19,7 +19,7 @@ pub(in crate::net) fn add_peer(hub: &Arc<Hub>, address: String) -> Result<bool, 
     Ok(start_dialling(hub, target))
 }
 
-pub(in crate::net) fn remove_peer(hub: &Hub, address: &str) -> bool {
+pub(crate) fn remove_peer(hub: &Hub, address: &str) -> bool {
     let address = address.to_string();
     let mut links = hub.links();
     let linked = links.live.values().find(|link| link.address().to_string() == address);
@@ -30,7 +30,7 @@ pub(in crate::net) fn remove_peer(hub: &Hub, address: &str) -> bool {
     removed
 }
 
-pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
+pub(crate) fn cut(hub: &Hub, peer: Option<&str>) {
     let _in_span = hub.span().entered();
     let mut links = hub.links();
     match peer {
@@ -52,7 +52,7 @@ pub(in crate::net) fn cut(hub: &Hub, peer: Option<&str>) {
     hub.links_changed();
 }
 
-pub(in crate::net) fn heal(hub: &Arc<Hub>) {
+pub(crate) fn heal(hub: &Arc<Hub>) {
     let _in_span = hub.span().entered();
     let mut links = hub.links();
     links.partitioned.clear();
@@ -66,7 +66,7 @@ pub(in crate::net) fn heal(hub: &Arc<Hub>) {
     }
 }
 
-pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), ReloadError> {
+pub(crate) fn reload(hub: &Hub, identity: &Identity) -> Result<(), ReloadError> {
     if hub.is_stopped() {
         return Err(ReloadError::Stopped);
     }
@@ -88,7 +88,7 @@ pub(in crate::net) fn reload(hub: &Hub, identity: &Identity) -> Result<(), Reloa
     Ok(())
 }
 
-pub(in crate::net) fn revoke(hub: &Hub, name: &str) -> bool {
+pub(crate) fn revoke(hub: &Hub, name: &str) -> bool {
     let _in_span = hub.span().entered();
     let newly_revoked = hub.trust.revoke(name);
     tracing::info!(peer = name, "revoked");
@@ -97,7 +97,7 @@ pub(in crate::net) fn revoke(hub: &Hub, name: &str) -> bool {
     newly_revoked
 }
 
-pub(in crate::net) fn reinstate(hub: &Hub, name: &str) -> bool {
+pub(crate) fn reinstate(hub: &Hub, name: &str) -> bool {
     let _in_span = hub.span().entered();
     let was_revoked = hub.trust.reinstate(name);
     tracing::info!(peer = name, "reinstated");

@@ -198,7 +198,7 @@ fn lag(
 }
 
 /// Returns the status of a node or host, with the sums over all its documents. It loads none of them.
-pub(in crate::net) fn status(hub: &Hub) -> NodeStatus {
+pub(crate) fn status(hub: &Hub) -> NodeStatus {
     if hub.keeps_all {
         // The state would otherwise be up to a second old.
         hub.review();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::effects::POLL_INTERVAL;
+use crate::host::net::tasks::effects::POLL_INTERVAL;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
@@ -35,7 +35,7 @@ pub(in crate::net) fn awaits_id(hub: &Hub, since: Instant) -> bool {
 }
 
 /// Advances the join. Returns whether the node is still waiting for data.
-pub(super) fn advance(hub: &Hub) -> bool {
+pub(crate) fn advance(hub: &Hub) -> bool {
     let Some(dials) = dials(hub) else { return false };
     hub.read(|engine| advance_locked(hub, engine, dials))
 }
@@ -54,7 +54,7 @@ pub(super) fn advance_locked(hub: &Hub, engine: &Machine, mut dials: Dials) -> b
 }
 
 /// Passes the state of the join to the engine.
-pub(super) fn publish(hub: &Hub) {
+pub(crate) fn publish(hub: &Hub) {
     hub.input(|engine, _| hub.placement.join.lock().publish(engine));
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::readiness;
+use crate::host::proto::multidoc::policy;
+use crate::host::proto::replica_hosts::review;
 use crate::net::env;
 use crate::net::hub::{self, Hub};
 use crate::net::link::outage::PLANNED_RESTART;
@@ -15,8 +17,6 @@ use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::warnings::Warning;
 use crate::net::transport::socket::Rebinder;
-use crate::proto::multidoc::policy;
-use crate::proto::replica_hosts::review;
 
 /// The interval between full health checks.
 const CHECK_INTERVAL_SECS: u32 = 5;

@@ -9,6 +9,9 @@ use tokio::time::Instant;
 
 use super::collect_status::add_named;
 use super::join;
+use crate::host::proto::multidoc::mux::notes::JoinBlocker;
+use crate::host::proto::replica_hosts::bootstrap::HostState;
+use crate::host::proto::replica_hosts::review::Review;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
 use crate::net::hub::Hub;
@@ -20,9 +23,6 @@ use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::mux::notes::JoinBlocker;
-use crate::proto::replica_hosts::bootstrap::HostState;
-use crate::proto::replica_hosts::review::Review;
 
 /// The time limit for reading the document during a readiness check.
 const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ const CLOCK_WARNING_TTL: Duration = Duration::from_secs(3600);
 const SPLIT_WARNING_BACKOFFS: u32 = 4;
 
 /// Returns the problems of the node.
-pub(in crate::net) fn readiness(hub: &Hub) -> Readiness {
+pub(crate) fn readiness(hub: &Hub) -> Readiness {
     if hub.is_stopped() {
         return Readiness::new(vec![Reason::Stopped]);
     }

@@ -19,7 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
-use super::{named_stream, presence};
+use super::presence;
+use crate::host::net::tasks::named_stream;
+use crate::host::proto::multidoc::output::FRAME_BYTES;
 use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
@@ -29,7 +31,6 @@ use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::Now;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::output::FRAME_BYTES;
 
 /// How long one link may keep the engine locked while it builds frames, plus one frame. Waiting tasks then
 /// get the lock. With a shorter time, a busy link would spend its time on handing over the lock.

@@ -12,7 +12,7 @@ use crate::net::status::conflicts::ConflictWatch;
 use crate::proto::machine::Machine;
 
 /// Spawns the tasks of a newly loaded document.
-pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
+pub(crate) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<dyn AnyDocument>) {
     start_timer(hub, document);
     // Otherwise only an input sets the timer, but keys also expire in a document that is only read.
     document.set_timer(hub, document.read(Machine::expiry_due));
@@ -24,7 +24,7 @@ pub(in crate::net) fn start(hub: &Arc<Hub>, document: &Arc<Loaded>, typed: Weak<
 }
 
 /// Starts the timer of an engine.
-pub(in crate::net) fn start_timer(hub: &Arc<Hub>, document: &Arc<Loaded>) {
+pub(crate) fn start_timer(hub: &Arc<Hub>, document: &Arc<Loaded>) {
     spawn(hub, run_timer(hub.clone(), Arc::downgrade(document), document.timer()));
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crdt_core::Dot;
 use tokio::time::timeout_at;
 
+use crate::host::proto::multidoc::policy;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::env::BoxFuture;
@@ -13,7 +14,6 @@ use crate::net::error::{NodeError, WaitError};
 use crate::net::hub::Hub;
 use crate::proto::Token;
 use crate::proto::machine::Machine;
-use crate::proto::multidoc::policy;
 
 /// With `few_links`, a call doubles its demand for links after each such interval without enough replicas.
 const WIDEN_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ const EXPEDITE_AFTER: Duration = Duration::from_millis(250);
 impl Hub {
     /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
     /// document.
-    pub(in crate::net) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
+    pub(crate) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
         let mut wait = std::pin::pin!(wait);
         if let Some(result) = within(EXPEDITE_AFTER, &mut wait).await {
             return result;
@@ -77,7 +77,7 @@ impl Loaded {
     }
 
     #[inline(never)]
-    pub(in crate::net) fn durable<'a>(
+    pub(crate) fn durable<'a>(
         &'a self,
         hub: &'a Hub,
         token: &'a Token,
@@ -175,7 +175,7 @@ impl Loaded {
     }
 
     /// Waits until the condition holds. Returns `false` if the limit passes first.
-    pub(in crate::net) async fn wait(
+    pub(crate) async fn wait(
         &self,
         hub: &Hub,
         limit: Duration,
@@ -199,7 +199,7 @@ impl Loaded {
 }
 
 /// Awaits `future`, or returns `None` after `limit`. A limit that overflows the clock never expires.
-pub(in crate::net) async fn within<R>(limit: Duration, future: impl Future<Output = R>) -> Option<R> {
+pub(crate) async fn within<R>(limit: Duration, future: impl Future<Output = R>) -> Option<R> {
     match env::instant().checked_add(limit) {
         Some(deadline) => timeout_at(deadline, future).await.ok(),
         None => Some(future.await),

@@ -34,14 +34,14 @@ thread_local! {
 
 /// The frame formats that a stream allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::net) enum Encoding {
+pub(crate) enum Encoding {
     Plain,
     Deflate,
 }
 
 impl Encoding {
     /// Returns the encoding that was negotiated through ALPN.
-    pub(in crate::net) fn negotiated(connection: &Connection) -> Self {
+    pub(crate) fn negotiated(connection: &Connection) -> Self {
         let data = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
         match data.and_then(|data| data.protocol).as_deref() {
             Some(ALPN_DEFLATE) => Self::Deflate,
@@ -69,7 +69,7 @@ impl Encoding {
 
     /// Reads one frame of at most `max` uncompressed bytes. While it waits, the buffer grows with the received bytes,
     /// not with the announced length. `on_read` is called with the size of each received chunk.
-    pub(in crate::net) async fn next_frame(
+    pub(crate) async fn next_frame(
         self,
         stream: &mut (impl AsyncRead + Unpin),
         max: usize,

@@ -23,19 +23,19 @@ const LONG_BATCH: usize = 256 << 10;
 
 /// The frames for one write.
 #[derive(Default)]
-pub(in crate::net) struct Batch {
+pub(crate) struct Batch {
     frames: Vec<Vec<u8>>,
     bytes: usize,
 }
 
 impl Batch {
-    pub(in crate::net) fn push(&mut self, frame: Vec<u8>) {
+    pub(crate) fn push(&mut self, frame: Vec<u8>) {
         self.bytes += frame.len();
         self.frames.push(frame);
     }
 
     /// Returns the size of the frames before compression.
-    pub(in crate::net) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -49,24 +49,24 @@ impl Batch {
 
 /// The sending side of a stream. It buffers little more in QUIC than the congestion window allows. The remaining data
 /// stays in the engines, which can prioritize urgent frames.
-pub(in crate::net) struct Sender<'a> {
+pub(crate) struct Sender<'a> {
     connection: &'a Connection,
     stream: SendStream,
     encoding: Encoding,
     /// The target size of the next batch in bytes, at most [`BATCH`].
-    pub(in crate::net) batch_limit: usize,
+    pub(crate) batch_limit: usize,
     /// The number of lost packets, and the time until which the last one may leave a gap in the stream.
     loss: (u64, Instant),
     ramp: Option<Ramp>,
 }
 
 impl<'a> Sender<'a> {
-    pub(in crate::net) fn new(connection: &'a Connection, stream: SendStream, encoding: Encoding) -> Self {
+    pub(crate) fn new(connection: &'a Connection, stream: SendStream, encoding: Encoding) -> Self {
         Self { connection, stream, encoding, batch_limit: MIN_BATCH, loss: (0, env::instant()), ramp: None }
     }
 
     /// Keeps the queue of a new stream short until the speed of the link is known.
-    pub(in crate::net) fn with_ramp(self) -> Self {
+    pub(crate) fn with_ramp(self) -> Self {
         Self {
             ramp: Some(Ramp { started_at: env::instant(), round_trip: self.connection.rtt(), written: 0 }),
             ..self
@@ -74,13 +74,13 @@ impl<'a> Sender<'a> {
     }
 
     /// Drops the ramp once it is no longer needed, because it would mistake an idle link for a slow one.
-    pub(in crate::net) fn keep_ramp_if(&mut self, is_needed: impl FnOnce() -> bool) {
+    pub(crate) fn keep_ramp_if(&mut self, is_needed: impl FnOnce() -> bool) {
         self.ramp.take_if(|_| !is_needed());
     }
 
     /// Writes all frames, and tracks the unwritten bytes in `queued_bytes`. `on_write` is called with the size of each
     /// written chunk.
-    pub(in crate::net) async fn write_all(
+    pub(crate) async fn write_all(
         &mut self,
         batch: Batch,
         queued_bytes: &AtomicUsize,

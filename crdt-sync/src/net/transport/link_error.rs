@@ -205,7 +205,7 @@ impl LinkError {
 }
 
 /// Escapes and truncates a peer's message, so that it cannot forge or flood log lines.
-pub(in crate::net) fn sanitize(message: &[u8]) -> String {
+pub(crate) fn sanitize(message: &[u8]) -> String {
     let mut text = String::new();
     for c in String::from_utf8_lossy(message).chars().take(MAX_REASON_CHARS) {
         match c {
@@ -218,7 +218,7 @@ pub(in crate::net) fn sanitize(message: &[u8]) -> String {
 
 /// The reason for closing a connection, sent as its error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::net) enum Close {
+pub(crate) enum Close {
     /// The node is shutting down.
     Shutdown = 0,
     /// The peer violated the protocol.
@@ -290,7 +290,7 @@ impl Close {
 
 /// How a link has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::net) enum Disconnect {
+pub(crate) enum Disconnect {
     /// The peer has announced its shutdown.
     Shutdown,
     /// The peer has crashed, or the network has failed.

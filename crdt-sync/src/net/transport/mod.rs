@@ -13,11 +13,11 @@
 
 pub(super) mod admission;
 pub(super) mod allowlist;
-pub(super) mod encoding;
-pub(super) mod framing;
-pub(super) mod link_error;
+pub(crate) mod encoding;
+pub(crate) mod framing;
+pub(crate) mod link_error;
 pub(super) mod quic;
 mod slow_start;
-pub(super) mod socket;
+pub(crate) mod socket;
 pub(super) mod stateless_reset;
 pub(super) mod trust;

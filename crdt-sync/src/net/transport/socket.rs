@@ -332,7 +332,7 @@ impl UdpPoller for Writable {
 }
 
 /// Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, back to IPv4.
-pub(in crate::net) fn canonical(address: SocketAddr) -> SocketAddr {
+pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),
         _ => address,

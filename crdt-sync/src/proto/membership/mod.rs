@@ -13,7 +13,7 @@
 pub(super) mod absences;
 #[cfg(any(feature = "quic", feature = "sim"))]
 pub(crate) mod dial_plan;
-pub(super) mod list;
+pub(crate) mod list;
 mod member;
 pub(crate) mod name_set;
 pub(super) mod rings;

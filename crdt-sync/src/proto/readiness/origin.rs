@@ -5,16 +5,16 @@
 //! | | clause | failure that it prevents |
 //! |---|---|---|
 //! | 1 | its store has been ready before; a restored backup or a copy has not | a network fault keeps a cluster with all its data from restarting |
-//! | 2 | it has the data of a [complete](crate::proto::replica_hosts::bootstrap::Certainty) member | a stale address blocks each new pod |
+//! | 2 | it has the data of a [complete](crate::host::proto::replica_hosts::bootstrap::Certainty) member | a stale address blocks each new pod |
 //! | 3 | every listed address has responded, it has the data that the linked members announced, and none of them is *held back* | new pods behind a blocked port become ready, and a deployment stops the others |
 //!
 //! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster
 //! is not awaited, because it may never return. With `must_join`, clause 3 also needs a link.
 //!
-//! A member that is not ready announces its [blocker](crate::proto::multidoc::mux::notes::JoinBlocker), by which its peers know
+//! A member that is not ready announces its [blocker](crate::host::proto::multidoc::mux::notes::JoinBlocker), by which its peers know
 //! whether it is held back. It does not pass on the blocker of another member, so no two members wait for each other.
 //!
-//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::proto::replica_hosts::bootstrap) to named documents.
+//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::host::proto::replica_hosts::bootstrap) to named documents.
 //! Readiness does not imply completeness, which guards escrow rights, request keys and placement.
 
 use crate::proto::membership::roster::stored::ReadinessMark;

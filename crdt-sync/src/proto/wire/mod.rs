@@ -9,20 +9,20 @@ use super::error::FrameError;
 
 /// A buffer for encoded data.
 #[derive(Default)]
-pub(super) struct Writer(Vec<u8>);
+pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
-    pub(super) fn u8(&mut self, byte: u8) {
+    pub(crate) fn u8(&mut self, byte: u8) {
         self.0.push(byte);
     }
 
-    pub(super) fn flag(&mut self, flag: bool) {
+    pub(crate) fn flag(&mut self, flag: bool) {
         self.u8(u8::from(flag));
     }
 
     /// Writes an unsigned LEB128 varint: seven bits per byte, least significant first. All bytes except the last one
     /// have their top bit set.
-    pub(super) fn number(&mut self, mut number: u64) {
+    pub(crate) fn number(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.u8(number as u8 | 0x80);
             number >>= 7;
@@ -30,7 +30,7 @@ impl Writer {
         self.u8(number as u8);
     }
 
-    pub(super) fn count(&mut self, count: usize) {
+    pub(crate) fn count(&mut self, count: usize) {
         self.number(count as u64);
     }
 
@@ -39,13 +39,13 @@ impl Writer {
     }
 
     /// Writes a length, then the bytes.
-    pub(super) fn bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.count(bytes.len());
         self.raw(bytes);
     }
 
     /// Writes the bytes without a length.
-    pub(super) fn raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
 
@@ -58,7 +58,7 @@ impl Writer {
         self.0.truncate(len);
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
+    pub(crate) fn finish(self) -> Vec<u8> {
         self.0
     }
 }
@@ -86,20 +86,20 @@ pub(super) fn number_len(number: u64) -> usize {
 
 /// Reads encoded data. Results borrow from the input, so nothing is allocated.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(&'a [u8]);
+pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    pub(super) fn u8(&mut self) -> Result<u8, FrameError> {
+    pub(crate) fn u8(&mut self) -> Result<u8, FrameError> {
         let (first, rest) = self.0.split_first().ok_or(FrameError::Truncated)?;
         self.0 = rest;
         Ok(*first)
     }
 
-    pub(super) fn flag(&mut self) -> Result<bool, FrameError> {
+    pub(crate) fn flag(&mut self) -> Result<bool, FrameError> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a varint. Only its shortest encoding is valid.
-    pub(super) fn number(&mut self) -> Result<u64, FrameError> {
+    pub(crate) fn number(&mut self) -> Result<u64, FrameError> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -129,14 +129,14 @@ impl<'a> Reader<'a> {
         Ok(ReplicaId::from_bytes(self.array()?))
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
         let (head, rest) = self.0.split_first_chunk().ok_or(FrameError::Truncated)?;
         self.0 = rest;
         Ok(*head)
     }
 
     /// Reads a length, then as many bytes.
-    pub(super) fn bytes(&mut self) -> Result<&'a [u8], FrameError> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], FrameError> {
         let len = self.number()?;
         self.take(len)
     }
@@ -149,16 +149,16 @@ impl<'a> Reader<'a> {
         Ok(head)
     }
 
-    pub(super) fn str(&mut self) -> Result<&'a str, FrameError> {
+    pub(crate) fn str(&mut self) -> Result<&'a str, FrameError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| FrameError::Value)
     }
 
     /// Reads the remaining bytes.
-    pub(super) fn rest(&mut self) -> &'a [u8] {
+    pub(crate) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
         self.0.len()
     }
 
-    pub(super) fn finish(self) -> Result<(), FrameError> {
+    pub(crate) fn finish(self) -> Result<(), FrameError> {
         if self.is_empty() { Ok(()) } else { Err(FrameError::Trailing) }
     }
 }

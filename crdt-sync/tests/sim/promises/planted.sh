@@ -134,7 +134,7 @@ switch reporters-of-mesh $MACHINE/replication/acks/mesh.rs '|tag| reporters.cont
 fails age-of-store $PROTO/tombstones/table.rs 'self.covered_ms < other.purged'
 fails inherited-age $PROTO/tombstones/table.rs 'self.inherits_age && theirs.covered_ms > 0'
 switch second-check $PROTO/tombstones/table.rs 'Ok(has_aged.then(' 'Ok((!OFF && has_aged).then('
-switch age-of-backup crdt-sync/src/sim/hosts/duties.rs 'known.ensure_covered_time(now)' 'if !OFF { known.ensure_covered_time(now) }'
+switch age-of-backup crdt-sync/src/host/sim/duties.rs 'known.ensure_covered_time(now)' 'if !OFF { known.ensure_covered_time(now) }'
 holds purge-asks $PROTO/host_tasks/expiry.rs 'acks.check_members().is_ok()'
 holds purge-asks $PROTO/host_tasks/expiry.rs 'best_case.check_members().is_ok()'
 # P6

@@ -12,7 +12,7 @@ use crate::net::hub::Hub;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Requests periodic checkpoints while there are commits. Never returns.
-pub(super) async fn run(hub: &Hub, commits: &Notify) {
+pub(crate) async fn run(hub: &Hub, commits: &Notify) {
     let mut has_more = false;
     let mut has_failed = false;
     loop {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use super::deletions;
+use crate::host::net::tasks::persist::deletions;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;

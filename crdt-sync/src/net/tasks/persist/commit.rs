@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::net::document::dirty::Urgency;
+use crate::host::net::document::dirty::Urgency;
+use crate::host::net::document::registry::DocumentGuard;
 use crate::net::document::loaded::{Loaded, WriteLock};
-use crate::net::document::registry::DocumentGuard;
 use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
 use crate::net::status::notice::Notice;
@@ -17,10 +17,10 @@ use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};
 
 /// The backoff between attempts to write to a failing store.
-pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+pub(crate) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 /// A long write holds a named document's lock. The store serves other documents meanwhile.
-pub(super) struct Busy;
+pub(crate) struct Busy;
 
 /// Locks an engine for the store. Waits for a long write only for the root, or during the host's final commits.
 fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
@@ -33,7 +33,7 @@ fn lock<'a>(hub: &Hub, document: &'a Loaded) -> Result<WriteLock<'a>, Busy> {
 
 /// Returns a document's next batch, with the state hash if that batch completes the stored state, or else 0. Releases
 /// the engine's lock between the pieces of a snapshot.
-pub(super) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<Option<(Batch, u64)>, Busy> {
+pub(crate) async fn next_batch(hub: &Arc<Hub>, document: &Arc<Loaded>) -> Result<Option<(Batch, u64)>, Busy> {
     let deferred = document.deferred_commit_result.lock().take();
     if let Some(is_written) = deferred {
         report_result(hub, document, is_written)?;
@@ -96,7 +96,7 @@ fn report_result(hub: &Hub, document: &Loaded, is_written: bool) -> Result<(), B
 }
 
 /// Runs a commit for documents of one store, and passes the result to their engines.
-pub(super) async fn commit(
+pub(crate) async fn commit(
     hub: &Arc<Hub>,
     documents: Vec<DocumentGuard>,
     write: impl FnOnce(&mut dyn Store) -> Result<(), StoreError> + Send + 'static,
@@ -130,7 +130,7 @@ pub(super) async fn commit(
 
 /// Updates the store's health. The store counts as failing until it has all data that was pending at the last failure,
 /// because a full disk can still accept a small commit.
-pub(super) fn update_health(hub: &Hub, failure: Option<StoreError>) {
+pub(crate) fn update_health(hub: &Hub, failure: Option<StoreError>) {
     let mut pending = hub.store_health.awaiting_recovery.lock();
     // A success may be reported late and predate the data loss, so only a fresh check of the store clears the loss.
     if failure.is_none() && hub.store_health.has_lost_data() {

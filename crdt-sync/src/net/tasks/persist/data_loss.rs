@@ -10,7 +10,7 @@ use crate::net::hub::Hub;
 const CHECK_INTERVAL_SECS: u32 = 5;
 
 /// Checks the store periodically. Never returns.
-pub(super) async fn watch(hub: &Hub) {
+pub(crate) async fn watch(hub: &Hub) {
     loop {
         tokio::select! {
             () = wait_for_interval(hub) => {}

@@ -22,14 +22,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::close::{CloseGuard, close};
 use super::commit::{RETRY_BACKOFF, commit, next_batch};
-use super::{deletions, named, roster};
-use crate::net::document::registry::DocumentGuard;
+use super::roster;
+use crate::host::net::document::registry::DocumentGuard;
+use crate::host::net::tasks::count_conflicts;
+use crate::host::net::tasks::persist::{deletions, named};
 use crate::net::env::{self, jitter, spawn_blocking};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
-use crate::net::tasks::count_conflicts;
 use crate::proto::Now;
 use crate::proto::machine::Machine;
 use crate::store::{Store, StoreError, inherit};

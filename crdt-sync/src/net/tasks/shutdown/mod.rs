@@ -10,9 +10,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL_INTERVAL};
 use super::wait::within;
 use super::{join, persist};
+use crate::host::net::tasks::effects::{Driver, POLL_INTERVAL};
+use crate::host::net::tasks::persist::deletions;
+use crate::host::proto::digest::Key;
+use crate::host::proto::tasks::drain::{
+    CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
+};
+use crate::host::proto::tasks::links::{record_end_of_join, record_readiness};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::node_task::node_task;
 use crate::net::document::store::is_volatile;
@@ -20,11 +26,6 @@ use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
-use crate::proto::digest::Key;
-use crate::proto::host_tasks::drain::{
-    CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
-};
-use crate::proto::host_tasks::links::{record_end_of_join, record_readiness};
 use crate::proto::machine::Machine;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.
@@ -40,7 +41,7 @@ pub(super) const CLOSE_TIME: Duration = Duration::from_millis(20);
 ///
 /// The shutdown runs in a task, so it goes on if the caller drops the future.
 #[inline(never)]
-pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'static, DrainReport> {
+pub(crate) fn drain(hub: &Arc<Hub>) -> BoxFuture<'static, DrainReport> {
     let reports = hub.shutdown.get_or_init(|| {
         hub.stop();
         let (sender, reports) = watch::channel(None);
@@ -59,7 +60,7 @@ pub(in crate::net) fn drain(hub: &Arc<Hub>) -> BoxFuture<'static, DrainReport> {
 }
 
 /// Closes all links, and blocks until the store has the last writes.
-pub(in crate::net) fn abort(hub: &Hub, reason: &str) {
+pub(crate) fn abort(hub: &Hub, reason: &str) {
     hub.shutdown.get_or_init(|| watch::channel(None).1);
     hub.terminate(reason);
     if hub.store_handle.is_configured {
@@ -84,7 +85,7 @@ async fn run(hub: &Arc<Hub>) -> DrainReport {
     .await;
     let mut tombstones_saved = false;
     // After an error, the final commit retries the write, and the store's health reports the failure.
-    let write = async { tombstones_saved = persist::deletions::write(hub).await.is_ok() };
+    let write = async { tombstones_saved = deletions::write(hub).await.is_ok() };
     let flush = async { tokio::join!(write, flush(host, &mut drain)) };
     let remaining = limit.saturating_sub(started_at.elapsed());
     // The file of the store may have been removed since the last commit.

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::host::net::tasks::effects::{Driver, POLL_INTERVAL};
+use crate::host::proto::tasks::drain::is_received;
+use crate::host::proto::tasks::effects::HostEffects;
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE_TIMEOUT;
-use crate::net::tasks::effects::{Driver, POLL_INTERVAL};
 use crate::net::tasks::wait::within;
-use crate::proto::host_tasks::drain::is_received;
-use crate::proto::host_tasks::effects::HostEffects;
 use crate::proto::machine::Machine;
 use crate::proto::readiness::join::Untried;
 

@@ -12,9 +12,9 @@ use crate::proto::peer_id::PeerId;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// Hashes of the replica ids in its version vector.
-    pub(in crate::proto) writers: BTreeSet<u64>,
+    pub(crate) writers: BTreeSet<u64>,
     /// Whether the copy can have data of other writers too, in a fragment of version 0.1.4.
-    pub(in crate::proto) is_partial: bool,
+    pub(crate) is_partial: bool,
 }
 
 impl Lineage {

@@ -105,7 +105,7 @@ struct MemberEntry {
 #[derive(Debug, Default)]
 struct Link {
     /// The name of the peer, known after its hello.
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Whether the peer has a table.
     is_supported: bool,
     /// Whether the peer has few links too. A link that neither side needs can then end.

@@ -1,0 +1,31 @@
+//! Arguments, results and errors of a [`Host`](crate::Host): access control, data placement, deletion and the change feed.
+
+// The layers. Each one uses only those above it.
+// - `proto`: the protocol for named documents
+// - `net`: its driver, and `Host`
+// - `sim`: its simulator
+
+#[cfg(feature = "quic")]
+pub(crate) mod net;
+pub(crate) mod proto;
+#[cfg(feature = "sim")]
+pub(crate) mod sim;
+
+#[cfg(feature = "quic")]
+#[doc(hidden)]
+pub use self::net::link::calls::{CallError, IncomingCall};
+#[cfg(feature = "quic")]
+pub use self::net::{
+    api::feed::{Feed, FeedEntry, FeedPage},
+    api::pass::{RestingCopy, SingleUse},
+    document::access::Access,
+    tasks::feed::{FeedError, FeedPosition},
+};
+#[doc(hidden)]
+pub use self::proto::deletion::DeletionMark;
+#[cfg(all(fuzzing, feature = "quic", feature = "redb"))]
+pub use self::proto::fuzzing;
+pub use self::proto::placement::{Placement, PlacementError};
+#[cfg(feature = "quic")]
+pub use crate::net::{DeleteError, DrainReport, OpenError, ReclaimReport};
+pub use crate::store::ChangeKind;

@@ -1,0 +1,9 @@
+//! The substreams and calls of one connection. Nothing here starts a task.
+//!
+//! - `substreams`: the named documents on one connection
+//! - `open_calls`: the calls that wait for a response
+//! - `calls`: requests between the programs of two hosts
+
+pub(crate) mod calls;
+pub(crate) mod open_calls;
+pub(crate) mod substreams;

@@ -1,0 +1,13 @@
+//! The host's part of the I/O driver. Each folder extends the one of the same name in `net`.
+//!
+//! - `document`: the table of all documents
+//! - `link`: the substreams of one connection
+//! - `hub`: the shared state
+//! - `tasks`: background tasks and asynchronous operations
+//! - `api`: `Host` and its builder
+
+pub(crate) mod api;
+pub(crate) mod document;
+pub(crate) mod hub;
+pub(crate) mod link;
+pub(crate) mod tasks;

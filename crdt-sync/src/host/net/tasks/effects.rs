@@ -1,0 +1,333 @@
+//! Implements `HostEffects`, which provides I/O and locking to the sans-I/O duties in `proto`.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::sync::OwnedMutexGuard;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::documents;
+use super::persist;
+use crate::host::net::document::registry::DocumentGuard;
+use crate::host::proto::digest::Key;
+use crate::host::proto::multidoc::backlog::Backlog;
+use crate::host::proto::multidoc::eviction::named_config;
+use crate::host::proto::multidoc::mux::{CloseReason, SubstreamParams};
+use crate::host::proto::multidoc::policy::LinkContext;
+use crate::host::proto::replica_hosts::completeness::HISTORY_KEY;
+use crate::host::proto::tasks::drain::is_flushed;
+use crate::host::proto::tasks::effects::{HostEffects, Outcome};
+use crate::host::proto::tasks::links::TICK;
+use crate::net::document::loaded::Loaded;
+use crate::net::document::store::is_volatile;
+use crate::net::error::OpenError;
+use crate::net::hub::Hub;
+use crate::net::link::connection::Link;
+use crate::net::status::store_health::Health;
+use crate::net::status::warnings::Warning;
+use crate::net::tasks::wait::within;
+use crate::proto::machine::Machine;
+use crate::proto::membership::name_set::NameSet;
+use crate::proto::{Now, Placement, Token};
+
+/// The polling interval of a duty that is waiting for peers.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How many times to try removing a document while other tasks release it.
+const REMOVE_ATTEMPTS: usize = 10;
+
+/// The handle through which duties access the host.
+pub(crate) struct Driver(pub(crate) Arc<Hub>);
+
+impl Deref for Driver {
+    type Target = Hub;
+
+    fn deref(&self) -> &Hub {
+        &self.0
+    }
+}
+
+impl AsRef<str> for DocumentGuard {
+    fn as_ref(&self) -> &str {
+        &self.name
+    }
+}
+
+impl HostEffects for Driver {
+    type Document = DocumentGuard;
+    type Link = Arc<Link>;
+    type Lock = OwnedMutexGuard<()>;
+    type Error = OpenError;
+
+    fn is_stopping(&self) -> bool {
+        self.0.is_stopped()
+    }
+
+    fn report(&mut self, outcome: Outcome<'_, OpenError>) {
+        match outcome {
+            Outcome::NotLoaded(document, error) if !self.is_stopping() => {
+                self.log_not_loaded(document, &error)
+            }
+            Outcome::Leaving(count, awaited) => {
+                *self.placement.awaited_hosts.lock() = awaited;
+                self.placement.pending_handoffs.store(count, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+    }
+
+    async fn lock(&self) -> Self::Lock {
+        self.documents.loading.clone().lock_owned().await
+    }
+
+    fn retired(&self) -> Arc<NameSet> {
+        self.0.read(Machine::retired)
+    }
+
+    fn may_see(&self, peer: &str, name: &str) -> bool {
+        self.0.may_see(peer, name)
+    }
+
+    fn may_delete(&self, peer: &str, name: Option<&str>) -> bool {
+        self.0.may_delete(peer, name)
+    }
+
+    fn links(&self) -> Vec<Arc<Link>> {
+        self.0.links().live.values().cloned().collect()
+    }
+
+    fn peer<'a>(&'a self, link: &'a Arc<Link>) -> &'a String {
+        &link.name
+    }
+
+    fn link_context<'a>(&'a mut self, link: &'a Arc<Link>) -> impl LinkContext {
+        self.0.link_context(link)
+    }
+
+    fn each_disconnected(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
+        for (peer, backlog) in self.offline_backlogs.lock().iter_mut() {
+            each(self, peer, backlog);
+        }
+    }
+
+    async fn unresponsive_peers(&self, limit: Duration) -> Vec<String> {
+        let mut probes = JoinSet::new();
+        for link in self.links() {
+            probes.spawn(async move {
+                let is_alive = within(limit, link.probe()).await == Some(true);
+                if is_alive { None } else { Some(link.name.clone()) }
+            });
+        }
+        probes.join_all().await.into_iter().flatten().collect()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.documents.names()
+    }
+
+    fn loaded(&self) -> Vec<DocumentGuard> {
+        self.0.loaded()
+    }
+
+    fn find(&self, name: &str) -> Option<DocumentGuard> {
+        if name.is_empty() { Some(DocumentGuard::new(self.root.clone())) } else { self.0.find(name) }
+    }
+
+    async fn find_or_load(&mut self, name: &str) -> Result<DocumentGuard, CloseReason<'static>> {
+        let exists = || self.documents.contains(&self.key_of(name));
+        documents::find_or_load(&self.0, name, SubstreamParams::default(), exists).await
+    }
+
+    async fn load_locked(&mut self, _: &Self::Lock, name: &str) -> Result<DocumentGuard, OpenError> {
+        match self.0.find(name) {
+            Some(document) => Ok(document),
+            None => documents::load_any(&self.0, name, false).await,
+        }
+    }
+
+    fn may_match(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
+        let key = self.key_of(name);
+        let config = self.0.read(|engine| named_config(engine.config()));
+        self.documents.factory_for(&key, true)(name, config, self.now())
+            .is_ok_and(|empty| empty.loaded.read(fits))
+    }
+
+    fn is_deleted(&self, document: &DocumentGuard) -> bool {
+        document.is_deleted()
+    }
+
+    fn read<R>(&self, document: &DocumentGuard, read: impl FnOnce(&Machine) -> R) -> R {
+        document.read(read)
+    }
+
+    fn drive<R>(&mut self, document: &DocumentGuard, input: impl FnOnce(&mut Machine, Now) -> R) -> R {
+        document.input(self, input)
+    }
+
+    fn track(&mut self, document: &DocumentGuard) {
+        self.0.track(document);
+    }
+
+    fn open_count(&self, document: &DocumentGuard) -> Option<u64> {
+        let open_count = document.open_count();
+        (!document.has_handles()).then_some(open_count)
+    }
+
+    fn suspend(&self, document: &DocumentGuard) {
+        document.is_suspended.store(true, Ordering::SeqCst);
+    }
+
+    fn bury(&self, document: &DocumentGuard, test: impl FnOnce(&Machine, bool) -> bool) -> bool {
+        let engine = document.write_lock(&document.engine);
+        if test(&*engine, document.has_handles() || document.is_draft.load(Ordering::Acquire)) {
+            document.mark_deleted();
+        }
+        document.is_suspended.store(false, Ordering::SeqCst);
+        document.is_deleted()
+    }
+
+    fn remove(&mut self, name: &str) -> bool {
+        self.documents.remove(&self.key_of(name)) == Some(true)
+    }
+
+    async fn forget_volatile(&self, name: &str) {
+        if is_volatile(name) {
+            let name = name.to_owned();
+            self.volatile_store.with(move |store| store.forget_document(&name)).await;
+        }
+    }
+
+    async fn forget(
+        &mut self,
+        document: DocumentGuard,
+        (opened, placement): (u64, &Arc<Placement>),
+        test: &(dyn Fn(&Machine) -> bool + Sync),
+    ) -> Result<(), DocumentGuard> {
+        let name = document.name.clone();
+        let loaded = Arc::clone(&document);
+        let is_same = |current: &Loaded| {
+            std::ptr::eq(current, &raw const *loaded)
+                && current.open_count() == opened
+                && self.placement.is_current(placement)
+                && current.try_read(Duration::ZERO, test) == Some(true)
+        };
+        drop(document);
+        for _ in 0..REMOVE_ATTEMPTS {
+            if self.documents.remove_unused(&self.key_of(&name), is_same) {
+                self.documents.has_forgotten.store(true, Ordering::SeqCst);
+                self.stop_replicating(&name);
+                match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
+                    // The next incarnation finds the document, and hands it off again.
+                    Some(Err(error)) => {
+                        if let Some(count) = self.warnings.admit(Warning::DocumentNotRemoved, ()) {
+                            tracing::warn!(
+                                document = loaded.name,
+                                %error,
+                                count,
+                                hint = "check the disk; no data is lost",
+                                "document not removed from the store"
+                            );
+                        }
+                    }
+                    _ => _ = self.tombstones.removed.fetch_add(1, Ordering::Relaxed),
+                }
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL / 10).await;
+        }
+        Err(DocumentGuard::new(loaded))
+    }
+
+    fn save_tombstone(&mut self, key: Key, name: Option<&str>, is_dropped: bool) {
+        match name.filter(|name| !is_volatile(name)) {
+            Some(name) if !is_dropped => self.tombstones.save_deadline(key, name),
+            removed => self.tombstones.save(key, removed),
+        }
+        self.dirty.wake();
+    }
+
+    fn save_history(&mut self, row: Option<Vec<u8>>) {
+        self.tombstones.unsaved().tombstones.insert(HISTORY_KEY, row);
+    }
+
+    async fn has_untyped_rights(&self, name: &str) -> bool {
+        documents::has_untyped_rights(self, name).await
+    }
+
+    async fn stored(&self, document: &DocumentGuard, token: &Token) -> bool {
+        let is_stored = |engine: &Machine| engine.durable().is_none() || engine.covers_durably(token);
+        document.wait(self, TICK, is_stored).await == Ok(true)
+    }
+
+    async fn flushed(&self, document: &DocumentGuard) -> bool {
+        document.wait_flushed(self).await;
+        if document.is_root() {
+            // Backlogs do not track the root document, so wait for its replication here.
+            document.wait_replicated(self).await;
+        }
+        true
+    }
+
+    async fn stored_with_rights(&mut self) -> Result<Vec<String>, OpenError> {
+        let stored = self.store_handle.with(|store| store.documents_with_starts()).await;
+        stored.unwrap_or(Ok(Vec::new())).map_err(OpenError::Store)
+    }
+
+    async fn commit_tombstones(&mut self) -> bool {
+        persist::deletions::write(&self.0).await.is_ok()
+    }
+
+    async fn confirm_store(&mut self) -> bool {
+        matches!(self.store_health.health(), Health::Healthy)
+            && self.store_handle.with(|store| store.confirm().is_ok()).await == Some(true)
+    }
+}
+
+impl Loaded {
+    /// Waits until the document [is flushed](is_flushed).
+    pub(crate) async fn wait_flushed(&self, hub: &Hub) {
+        let mut progress = self.progress();
+        let mut flushed_at = None;
+        loop {
+            progress.mark_unchanged();
+            // The root also waits for the membership list, which is in the same file. Named documents can still write
+            // theirs after the host terminates.
+            let needs_roster = self.is_root() && hub.store_handle.is_configured;
+            let (updates, is_stored, is_flushed) = self.read(|engine| {
+                let updates = engine.status().updates;
+                let is_stored = engine.is_drained_to_store() && (!needs_roster || engine.is_roster_stored());
+                (updates, is_stored, is_flushed(engine))
+            });
+            if !is_stored && flushed_at != Some(updates) {
+                // Force a commit for each new update count, because transferring escrow rights may have added an
+                // update.
+                flushed_at = Some(updates);
+                self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
+            }
+            if is_stored && is_flushed || self.is_deleted() || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a peer has stored the updates that this node must hand off. Returns early if no peer has received
+    /// them.
+    pub(crate) async fn wait_replicated(&self, hub: &Hub) {
+        let mut progress = self.progress();
+        let token = self.read(Machine::applied_to_drain);
+        if token.updates().is_empty() {
+            return;
+        }
+        self.input(hub, |engine, now| engine.ask_to_save(&token, now));
+        loop {
+            progress.mark_unchanged();
+            let awaits_copy =
+                self.read(|engine| engine.replicas_covering(&token) == 0 && engine.is_received(&token));
+            if !awaits_copy || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
