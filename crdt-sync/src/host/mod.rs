@@ -19,7 +19,9 @@ pub use self::net::{
     api::feed::{Feed, FeedEntry, FeedPage},
     api::pass::{RestingCopy, SingleUse},
     document::access::Access,
+    error::{DeleteError, OpenError},
     tasks::feed::{FeedError, FeedPosition},
+    tasks::stock::ReclaimReport,
 };
 #[doc(hidden)]
 pub use self::proto::deletion::DeletionMark;
@@ -27,5 +29,5 @@ pub use self::proto::deletion::DeletionMark;
 pub use self::proto::fuzzing;
 pub use self::proto::placement::{Placement, PlacementError};
 #[cfg(feature = "quic")]
-pub use crate::net::{DeleteError, DrainReport, OpenError, ReclaimReport};
+pub use crate::net::DrainReport;
 pub use crate::store::ChangeKind;

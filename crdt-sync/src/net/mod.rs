@@ -69,7 +69,7 @@ pub use api::subscription::Subscription;
 pub use api::value_watch::ValueWatch;
 pub use api::watch::Watch;
 pub use config::{Congestion, NetConfig};
-pub use error::{DeleteError, NodeError, OpenError, ReloadError, StartError, TryError, WaitError};
+pub use error::{NodeError, ReloadError, StartError, TryError, WaitError};
 pub use replicated::Replicated;
 #[cfg(feature = "sim")]
 pub use simulation::Simulation;
@@ -78,8 +78,7 @@ pub use status::inbound::InboundStatus;
 pub use status::notice::Notice;
 pub use status::readiness::{Readiness, Reason};
 pub use status::report::{
-    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, ReclaimReport,
-    Traffic,
+    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
 };
 pub use status::store_health::Health;
 #[cfg(fuzzing)]

@@ -1,4 +1,20 @@
-//! Validates the names and addresses that peers or users supply.
+//! Validates and hashes the names and addresses that peers or users supply.
+
+use std::hash::Hasher;
+
+use siphasher::sip128::{Hasher128, SipHasher24};
+
+/// A hash of a document's name, which is comparable within one cluster.
+pub(crate) type Key = [u8; 16];
+
+/// Returns the key of a document in the cluster with this name.
+pub(crate) fn key_of(cluster: &str, name: &str) -> Key {
+    let mut hasher = SipHasher24::new();
+    hasher.write(cluster.as_bytes());
+    hasher.write_u8(0xff);
+    hasher.write(name.as_bytes());
+    hasher.finish128().as_bytes()
+}
 
 /// Returns whether the text can be the name of a member or a host. It has up to 255 bytes, without spaces or
 /// control characters, so that logs can show it.

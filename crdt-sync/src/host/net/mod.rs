@@ -1,5 +1,6 @@
 //! The host's part of the I/O driver. Each folder extends the one of the same name in `net`.
 //!
+//! - `error`: the errors of `Host`
 //! - `document`: the table of all documents
 //! - `link`: the substreams of one connection
 //! - `hub`: the shared state
@@ -8,6 +9,7 @@
 
 pub(crate) mod api;
 pub(crate) mod document;
+pub(crate) mod error;
 pub(crate) mod hub;
 pub(crate) mod link;
 pub(crate) mod tasks;

@@ -9,10 +9,8 @@ use std::hash::Hasher;
 use std::ops::RangeInclusive;
 
 use siphasher::sip::SipHasher24;
-use siphasher::sip128::{Hasher128, SipHasher24 as KeyHasher};
 
-/// A hash of a document's name, which is comparable within one cluster.
-pub(crate) type Key = [u8; 16];
+use crate::proto::names::Key;
 
 /// A key and a state hash. A host that does not know the state hash uses 0.
 pub(crate) type Digest = (Key, u64);
@@ -52,15 +50,6 @@ pub(crate) struct Plan {
     pub(crate) to_sync: Vec<Key>,
     /// Only the peer has these documents.
     pub(crate) missing: Vec<Key>,
-}
-
-/// Returns the key of a document in the cluster with this name.
-pub(crate) fn key_of(cluster: &str, name: &str) -> Key {
-    let mut hasher = KeyHasher::new();
-    hasher.write(cluster.as_bytes());
-    hasher.write_u8(0xff);
-    hasher.write(name.as_bytes());
-    hasher.finish128().as_bytes()
 }
 
 impl Range {
@@ -178,6 +167,7 @@ pub(crate) fn plan(digests: &[Digest], range: Option<Range>, theirs: &[Digest]) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::names::key_of;
 
     /// Runs a reconciliation between two hosts to completion. Returns the keys that differ, the bytes sent and the
     /// number of steps.

@@ -9,9 +9,9 @@ use super::disk::{HostDisk, NameRecord};
 use super::effects::run;
 use super::host::{EPOCH_MS, Host, Settings};
 use super::{Hosts, InFlightFrame};
-use crate::host::proto::digest::key_of;
 use crate::host::proto::replica_hosts::view::ClusterView;
 use crate::host::proto::tasks::{deletions, expiry};
+use crate::proto::names::key_of;
 use crate::proto::{Config, HostState, Placement, TryUpdateError};
 use crate::sim::error::SimError;
 

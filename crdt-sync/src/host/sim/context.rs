@@ -7,15 +7,16 @@ use crdt_core::codec::Wire;
 use super::disk::{CLUSTER, NO_DISK_FAULTS};
 use super::host::{Host, host_name};
 use crate::host::proto::deletion::{HEADER_KEY, Tombstones};
-use crate::host::proto::digest::{Key, key_of};
 use crate::host::proto::multidoc::backlog::Backlog;
-use crate::host::proto::multidoc::mux::notes::JoinBlocker;
 use crate::host::proto::replica_hosts::completeness::{Completeness, HISTORY_KEY, Startup};
-use crate::host::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
+use crate::host::proto::replica_hosts::context::{HostContext, LinkParts};
 use crate::host::proto::tasks::moves::MoveTask;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
+use crate::proto::names::{Key, key_of};
+use crate::proto::readiness::dials::DialStatus;
 use crate::proto::readiness::origin::StoreOrigin;
+use crate::proto::readiness::status_note::JoinBlocker;
 use crate::proto::{Now, PeerId};
 
 /// How long a host waits after startup for the first link to each configured peer.

@@ -8,11 +8,11 @@ use crdt_core::Doc;
 use crdt_core::codec::Wire;
 
 use crate::host::proto::deletion::tombstone::{NEVER, Tombstone};
-use crate::host::proto::digest::key_of;
 use crate::host::proto::multidoc::eviction::named_config;
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::disown_roster;
+use crate::proto::names::key_of;
 use crate::proto::{Batch, Config, Now};
 use crate::store::{DeletionBatch, DocumentInfo, FaultyStore, NamedBatch, Store, TombstoneRow};
 

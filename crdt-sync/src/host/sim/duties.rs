@@ -16,13 +16,14 @@ use crate::host::proto::multidoc::policy;
 use crate::host::proto::replica_hosts::barrier::{POLL_INTERVAL, SyncBarrier};
 use crate::host::proto::replica_hosts::context::HostContext;
 use crate::host::proto::replica_hosts::review::{self, Review};
-use crate::host::proto::tasks::drain::{self, CopyStatus, Drain, TombstoneStatus};
+use crate::host::proto::tasks::drain::{CopyStatus, Drain, TombstoneStatus};
 use crate::host::proto::tasks::effects::HostEffects;
 use crate::host::proto::tasks::expiry::{self, ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
 use crate::host::proto::tasks::idle::update_replica_hosts;
 use crate::host::proto::tasks::links::{FEW_PEERS, ReviewTask};
 use crate::host::proto::tasks::moves::NextPoll;
 use crate::host::proto::tasks::stock::{EscrowReview, Reclaim};
+use crate::proto::drain;
 
 /// The poll interval while a task is in progress and no input arrives.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);

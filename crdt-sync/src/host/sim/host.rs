@@ -16,7 +16,6 @@ use super::duties::BackgroundTasks;
 use super::effects::{IN_MEMORY, is_shared, run};
 use super::link::{HostLink, Link};
 use crate::host::proto::deletion::Tombstones;
-use crate::host::proto::digest::{Key, key_of};
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::eviction::{
     OfferScope, SWEEP_INTERVAL, Usage, named_config, needs_peers_at_once,
@@ -32,6 +31,7 @@ use crate::host::proto::tasks::{deletions, idle};
 use crate::proto::document::{EmptyDocument, Typed};
 use crate::proto::machine::{Machine, ParkedWriter};
 use crate::proto::membership::name_set::NameSet;
+use crate::proto::names::{Key, key_of};
 use crate::proto::{Config, Event, Now, PeerId, Placement, UpdateError};
 use crate::sim::error::SimError;
 use crate::store::{DeletionBatch, DocumentInfo, NamedBatch, Store, inherit};

@@ -10,7 +10,7 @@ use super::disk::CLUSTER;
 use super::effects::run;
 use super::host::{Host, host_name};
 use crate::host::proto::deletion::Tombstones;
-use crate::host::proto::digest::{Digest, Key, key_of};
+use crate::host::proto::digest::Digest;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::deletion;
 use crate::host::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
@@ -20,6 +20,7 @@ use crate::host::proto::replica_hosts::context::HostContext;
 use crate::host::proto::tasks::effects::HostEffects;
 use crate::host::proto::tasks::links::apply_metadata;
 use crate::proto::machine::Machine;
+use crate::proto::names::{Key, key_of};
 use crate::proto::{Now, PeerError, PeerId};
 
 /// The channels of a link. Membership frames and document frames can overtake each other.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::node::Node;
 use super::subscription::Subscription;
-use crate::host::net::document::registry::DocumentGuard;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::jobs::{Job, Maintain, Progress, Refresh};
 use crate::net::document::loaded::Loaded;

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::host_guard::HostGuard;
 use super::subscription::Subscription;
-use crate::host::net::document::registry::DocumentGuard;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::loaded::{Loaded, Unlock};
 use crate::net::document::reentrancy::ReentrancyGuard;

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::node::Node;
-use crate::host::net::document::registry::DocumentGuard;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::{Loaded, PeerSink};
 use crate::net::env;
 use crate::net::error::NodeError;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use super::node::Node;
 use crate::host::net::api::host::Host;
+use crate::host::net::error::OpenError;
 use crate::host::net::tasks::stock;
+use crate::host::net::tasks::stock::ReclaimReport;
 use crate::net::document::reentrancy::ReentrancyGuard;
-use crate::net::error::{NodeError, OpenError};
+use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
-use crate::net::status::report::ReclaimReport;
 use crate::net::tasks::persist::roster;
 use crate::proto::GoneForGood;
 use crate::proto::machine::Machine;

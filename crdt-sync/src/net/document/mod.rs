@@ -1,4 +1,4 @@
-//! One loaded document, and the table of all documents. Nothing here uses a connection.
+//! One loaded document. Nothing here uses a connection.
 //!
 //! - `store`: the open store of a host
 //! - `node_task`: the context of the node's own tasks
@@ -9,11 +9,15 @@
 //! - `update_waiters`: the calls that wait for an update
 //! - `watch_closures`: the closures of watches that hold the lock
 //! - `loaded`: an engine with its peers and signals
+//! - `guard`: keeps a document in memory
+//! - `effects`: the actions that an engine requests
 //! - `reentrancy`: detection of calls from within a closure
 //! - `jobs`: new value watches and indexes, on the way to their task
 //! - `typed`: a loaded document with its type
 //! - `presence`: client presence in all documents
 
+pub(crate) mod effects;
+pub(crate) mod guard;
 pub(crate) mod held_locks;
 pub(super) mod jobs;
 pub(crate) mod loaded;

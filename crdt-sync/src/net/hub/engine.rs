@@ -21,35 +21,16 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::host::net::document::dirty::Urgency;
 use crate::host::proto::multidoc::eviction::OfferScope;
+use crate::net::document::effects::Effects;
+use crate::net::document::effects::Urgency;
 use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
 use crate::net::status::notice::Notice;
 use crate::proto::machine::Machine;
-use crate::proto::{Event, Now, PeerError, PeerId, WalkRole};
+use crate::proto::{Event, Now, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
 type EraseType<D> = fn(&mut Machine<D>) -> &mut Machine;
-
-/// The actions that an engine requests after one input.
-struct Effects {
-    /// The peers that the driver must disconnect, each with the reason.
-    rejected_peers: Vec<(PeerId, PeerError)>,
-    /// The peers for which the engine may have a frame or a datagram.
-    ready_peers: Vec<PeerId>,
-    /// The engine's next timeout, as the time since the start of the host.
-    timeout: Option<Duration>,
-    /// Whether an update or a state transfer was applied.
-    is_changed: bool,
-    /// The members that are not connected to the engine, although its stability round needs all members (I35).
-    missing_members: Vec<String>,
-    /// The members that a round for expired keys may soon skip.
-    absent_members: Vec<String>,
-    /// Set if a named document has data that its store lacks.
-    store_request: Option<Urgency>,
-    /// Whether a write to a named document needed more escrow rights than the engine's current peers could supply.
-    lacks_peers: bool,
-}
 
 impl Loaded {
     /// Passes an input of a task to the engine, and performs the actions that it requests.

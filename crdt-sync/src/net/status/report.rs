@@ -85,20 +85,6 @@ pub struct DrainReport {
     pub stock_units: u64,
 }
 
-/// The result of [`Host::reclaim`](crate::Host::reclaim).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ReclaimReport {
-    /// The escrow rights that can be spent again.
-    pub units: u64,
-    /// The number of documents that contain those rights.
-    pub documents: usize,
-    /// The number of documents that may still have stranded rights. The call has succeeded if this is 0.
-    pub unfinished: usize,
-    /// The members that did not complete the stability round in time, sorted.
-    pub silent: Vec<String>,
-}
-
 impl NodeStatus {
     /// Returns whether this is the name of the node itself, or of a member that others can reach.
     ///

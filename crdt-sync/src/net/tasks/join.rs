@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::host::net::tasks::effects::POLL_INTERVAL;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::proto::machine::Machine;
 use crate::proto::readiness::join::{Dials, Untried};
 

@@ -9,8 +9,6 @@ use tokio::time::Instant;
 
 use super::collect_status::add_named;
 use super::join;
-use crate::host::proto::multidoc::mux::notes::JoinBlocker;
-use crate::host::proto::replica_hosts::bootstrap::HostState;
 use crate::host::proto::replica_hosts::review::Review;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
@@ -23,6 +21,8 @@ use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::machine::Machine;
+use crate::proto::readiness::state::HostState;
+use crate::proto::readiness::status_note::JoinBlocker;
 
 /// The time limit for reading the document during a readiness check.
 const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);

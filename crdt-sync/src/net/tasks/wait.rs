@@ -15,6 +15,8 @@ use crate::net::hub::Hub;
 use crate::proto::Token;
 use crate::proto::machine::Machine;
 
+/// The polling interval of a task that is waiting for peers.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// With `few_links`, a call doubles its demand for links after each such interval without enough replicas.
 const WIDEN_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting caller repeats its request that peers commit its updates.

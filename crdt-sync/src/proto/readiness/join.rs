@@ -34,9 +34,9 @@ use std::time::Duration;
 use crdt_core::clock::CausalContext;
 
 use super::origin::StoreOrigin;
-use crate::host::proto::multidoc::mux::notes::JoinBlocker;
 use crate::proto::machine::{Machine, Source};
 use crate::proto::peer_id::PeerId;
+use crate::proto::readiness::status_note::JoinBlocker;
 
 /// How long a join waits for the remaining members (N5). This is above the default idle timeout, so a dead link closes
 /// first.

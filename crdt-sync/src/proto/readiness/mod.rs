@@ -1,7 +1,13 @@
 //! Decides when a member may serve requests from its local data.
 //!
+//! - `state`: the states that a member reports
+//! - `status_note`: the status that it announces to its peers
+//! - `dials`: its progress in connecting to the configured peers
 //! - `origin`: the condition of the store at startup, and the readiness rule
 //! - `join`: the state machine that applies the rule to a node's document
 
+pub(crate) mod dials;
 pub(crate) mod join;
 pub(crate) mod origin;
+pub(crate) mod state;
+pub(crate) mod status_note;

@@ -11,7 +11,7 @@
 //! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster
 //! is not awaited, because it may never return. With `must_join`, clause 3 also needs a link.
 //!
-//! A member that is not ready announces its [blocker](crate::host::proto::multidoc::mux::notes::JoinBlocker), by which its peers know
+//! A member that is not ready announces its [blocker](crate::proto::readiness::status_note::JoinBlocker), by which its peers know
 //! whether it is held back. It does not pass on the blocker of another member, so no two members wait for each other.
 //!
 //! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::host::proto::replica_hosts::bootstrap) to named documents.

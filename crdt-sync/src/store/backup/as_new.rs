@@ -7,9 +7,9 @@ use std::path::Path;
 
 use super::Backup;
 use super::restore::{create, import};
-use crate::host::proto::digest::{Key, key_of};
 use crate::proto::Stored;
 use crate::proto::membership::roster::stored::disown_roster;
+use crate::proto::names::{Key, key_of};
 use crate::store::entry::Entry;
 use crate::store::{StoreError, StoreFault};
 

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use crdt_core::Doc;
 
 use super::host::Host;
+use crate::host::net::error::DeleteError;
 use crate::host::net::tasks::persist;
 use crate::host::net::tasks::{deletions, keepers};
 use crate::host::proto::replica_hosts::barrier::SyncBarrier;
@@ -12,7 +13,7 @@ use crate::net::api::node::Node;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
-use crate::net::error::{DeleteError, WaitError};
+use crate::net::error::WaitError;
 use crate::net::replicated::Replicated;
 use crate::net::tasks::wait::within;
 use crate::proto::Silent;

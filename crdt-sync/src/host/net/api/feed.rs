@@ -9,8 +9,8 @@ use std::time::Duration;
 use crdt_core::Doc;
 
 use super::host::Host;
-use crate::host::net::document::registry::DocumentGuard;
 use crate::host::net::tasks::feed::{self, FeedError, FeedPosition, StoredCopy};
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
 use crate::net::document::typed::{AnyDocument, Document, make};
 use crate::net::replicated::Replicated;

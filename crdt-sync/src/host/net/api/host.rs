@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::host::net::error::OpenError;
 use crate::host::net::tasks::documents;
 use crate::host::net::tasks::evict;
 use crate::host::net::tasks::expiry;
 use crate::net::api::host_guard::HostGuard;
 use crate::net::api::node::Node;
 use crate::net::document::typed::make;
-use crate::net::error::{NodeError, OpenError, ReloadError};
+use crate::net::error::{NodeError, ReloadError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::net::status::readiness::Readiness;

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::host::Host;
 use super::{keepers, prefixes};
+use crate::host::net::error::{DeleteError, OpenError};
 use crate::host::net::tasks::deletions;
 use crate::host::net::tasks::documents::find_or_load;
 use crate::host::proto::multidoc::mux::SubstreamParams;
@@ -19,7 +20,7 @@ use crate::host::proto::tasks::moves;
 use crate::net::api::node::Node;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
-use crate::net::error::{DeleteError, OpenError, WaitError};
+use crate::net::error::WaitError;
 use crate::net::replicated::Replicated;
 use crate::net::status::store_health::Health;
 use crate::net::tasks::wait::within;

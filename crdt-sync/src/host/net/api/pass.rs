@@ -8,12 +8,12 @@ use crdt_core::Doc;
 
 use super::host::Host;
 use crate::host::net::tasks::evicted::{self, Content};
-use crate::host::proto::digest::Key;
 use crate::net::document::typed::{Document, make};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::proto::Token;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// The stored bytes of an evicted document, from [`Host::resting_copies`].
 #[doc(alias = "EvictedCopy")]

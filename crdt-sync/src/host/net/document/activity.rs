@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::host::proto::digest::Key;
 use crate::net::status::totals::IdleStats;
+use crate::proto::names::Key;
 
 /// The keys of the documents whose trigger has fired. No other lock is taken under this one.
 type FiredKeys = Arc<Mutex<BTreeSet<Key>>>;

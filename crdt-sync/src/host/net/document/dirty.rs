@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
+use crate::net::document::effects::Urgency;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 
@@ -15,21 +16,6 @@ use crate::net::env;
 const MAX_BATCH_DOCUMENTS: usize = 4_096;
 /// The maximum batching delay while a change feed reader is waiting.
 const FEED_BATCH_DELAY: Duration = Duration::from_millis(50);
-
-/// How soon the store must get the changes of a document.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Urgency {
-    /// The commit may be delayed, so that later changes can share it.
-    Deferrable,
-    /// A caller, a peer or a task waits for the commit.
-    Urgent,
-}
-
-impl Urgency {
-    pub(crate) fn urgent_if(is_urgent: bool) -> Self {
-        if is_urgent { Self::Urgent } else { Self::Deferrable }
-    }
-}
 
 /// The names of documents with something to write.
 #[derive(Default)]

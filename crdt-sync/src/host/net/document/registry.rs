@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::{Bound, Deref, RangeInclusive};
+use std::ops::{Bound, RangeInclusive};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,15 +13,17 @@ use tokio::time::Instant;
 
 use super::activity::{Activity, Dormant};
 use super::summary::{ScanResult, Summaries, Summary};
-use crate::host::proto::digest::{Digest, Key, key_of};
+use crate::host::proto::digest::Digest;
 use crate::host::proto::multidoc::eviction::{FULL_IDLE, Overflow};
 use crate::host::proto::multidoc::mux::SubstreamParams;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::typed::{AnyDocument, DocumentFactory, Entry, ValueCheck, make_untyped};
 use crate::net::env;
 use crate::net::status::readiness::Reason;
 use crate::net::status::totals::{IdleStats, Totals};
 use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::names::{Key, key_of};
 use crate::store::DocumentInfo;
 
 /// The memory budget for the conflict records of evicted documents. Records beyond it are dropped on eviction.
@@ -198,41 +200,6 @@ impl Table {
         let (records, bytes) = stats.conflicts?;
         self.conflict_bytes -= bytes;
         Some(records)
-    }
-}
-
-/// Pins a document in memory until dropped.
-pub(crate) struct DocumentGuard(Arc<Loaded>);
-
-impl DocumentGuard {
-    pub(crate) fn new(document: Arc<Loaded>) -> Self {
-        document.pin();
-        Self(document)
-    }
-
-    /// Returns whether both guards refer to the same loaded instance.
-    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Clone for DocumentGuard {
-    fn clone(&self) -> Self {
-        Self::new(self.0.clone())
-    }
-}
-
-impl Drop for DocumentGuard {
-    fn drop(&mut self) {
-        self.0.unpin();
-    }
-}
-
-impl Deref for DocumentGuard {
-    type Target = Arc<Loaded>;
-
-    fn deref(&self) -> &Arc<Loaded> {
-        &self.0
     }
 }
 

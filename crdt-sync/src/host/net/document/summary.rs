@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use crate::host::proto::digest::{Key, key_of};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::document::typed::{AnyDocument, Document, DocumentFactory, ValueCheck, make};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
+use crate::proto::names::{Key, key_of};
 
 /// Metadata about one state of a document. Computing it requires the document's type.
 #[derive(Clone, Copy)]

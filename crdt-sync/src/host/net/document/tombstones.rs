@@ -7,9 +7,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::host::proto::deletion::{HEADER_KEY, Tombstones};
-use crate::host::proto::digest::Key;
 use crate::host::proto::replica_hosts::completeness::HISTORY_KEY;
 use crate::net::document::store::{StoreHandle, panic_error};
+use crate::proto::names::Key;
 use crate::store::{DeletionBatch, StoreError, StoreFault};
 
 /// A host's tombstones. Lock order: `all`, then `unsaved`. No other lock is taken under either.

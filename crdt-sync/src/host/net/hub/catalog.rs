@@ -7,13 +7,14 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use crate::host::net::document::access::Access;
-use crate::host::net::document::registry::DocumentGuard;
-use crate::host::proto::digest::{Digest, Key, key_of};
+use crate::host::proto::digest::Digest;
 use crate::host::proto::multidoc::mux::SubstreamParams;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::{StoreHandle, is_volatile};
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::proto::machine::Machine;
+use crate::proto::names::{Key, key_of};
 
 impl Hub {
     pub(crate) fn key_of(&self, name: &str) -> Key {

@@ -7,17 +7,18 @@ use std::time::Duration;
 use crate::host::net::document::access::Access;
 use crate::host::net::link::substreams::Substream;
 use crate::host::proto::deletion::Tombstones;
-use crate::host::proto::digest::Key;
 use crate::host::proto::multidoc::backlog::Backlog;
-use crate::host::proto::multidoc::mux::notes::JoinBlocker;
 use crate::host::proto::replica_hosts::completeness::Completeness;
-use crate::host::proto::replica_hosts::context::{DialStatus, HostContext, LinkParts};
+use crate::host::proto::replica_hosts::context::{HostContext, LinkParts};
 use crate::host::proto::replica_hosts::review::{Review, review};
 use crate::host::proto::replica_hosts::view::ClusterView;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::DialPhase;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
+use crate::proto::readiness::dials::DialStatus;
 use crate::proto::readiness::join::Unanswered;
+use crate::proto::readiness::status_note::JoinBlocker;
 use crate::proto::{MemberState, Now};
 
 /// Do not call these methods while holding a document's lock.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::host::net::link::substreams::Substream;
 use crate::host::proto::deletion::Tombstones;
-use crate::host::proto::digest::{Digest, Key};
+use crate::host::proto::digest::Digest;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::eviction::needs_peers_at_once;
 use crate::host::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
@@ -17,6 +17,7 @@ use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 use crate::proto::{Now, PeerId};
 
 /// One link of a host, for the [`policy`].

@@ -10,9 +10,9 @@ use quinn::Connection;
 use tokio::sync::Notify;
 
 use crate::host::net::document::access::Access;
-use crate::host::net::document::registry::DocumentGuard;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::PeerSink;
 use crate::net::transport::socket::canonical;
 use crate::proto::{PeerError, PeerId};

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use super::documents::check_name;
 use super::effects::Driver;
+use crate::host::net::error::DeleteError;
 use crate::host::proto::deletion::MemberFlags;
 use crate::host::proto::tasks::deletions;
 use crate::host::proto::tasks::effects::HostEffects;
 use crate::host::proto::tasks::expiry;
 use crate::net::document::loaded::Loaded;
 use crate::net::env::BoxFuture;
-use crate::net::error::{DeleteError, NodeError};
+use crate::net::error::NodeError;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::proto::machine::Machine;

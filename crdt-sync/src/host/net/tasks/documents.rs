@@ -8,23 +8,24 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::persist::deletions;
-use crate::host::net::document::dirty::Urgency;
-use crate::host::net::document::registry::DocumentGuard;
-use crate::host::proto::digest::Key;
+use crate::host::net::error::OpenError;
 use crate::host::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
 use crate::host::proto::multidoc::mux::{CloseReason, MAX_NAME, SubstreamParams};
 use crate::host::proto::replica_hosts::lookup::is_awaited;
-use crate::host::proto::tasks::drain::is_received;
+use crate::net::document::effects::Urgency;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::document::typed::{AnyDocument, DocumentFactory, Entry};
 use crate::net::env;
 use crate::net::env::BoxFuture;
-use crate::net::error::{NodeError, OpenError};
+use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::status::store_health::Health;
 use crate::net::tasks::timers;
 use crate::proto::RecoverError;
+use crate::proto::drain::is_received;
 use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::names::Key;
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 
 /// Opens a document, or returns the open one. If `as_draft` is set, a new document is a draft.

@@ -11,30 +11,29 @@ use tokio::time::sleep;
 
 use super::documents;
 use super::persist;
-use crate::host::net::document::registry::DocumentGuard;
-use crate::host::proto::digest::Key;
+use crate::host::net::error::OpenError;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::eviction::named_config;
 use crate::host::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::host::proto::multidoc::policy::LinkContext;
 use crate::host::proto::replica_hosts::completeness::HISTORY_KEY;
-use crate::host::proto::tasks::drain::is_flushed;
 use crate::host::proto::tasks::effects::{HostEffects, Outcome};
 use crate::host::proto::tasks::links::TICK;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
-use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::status::store_health::Health;
 use crate::net::status::warnings::Warning;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::within;
+use crate::proto::drain::is_flushed;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
+use crate::proto::names::Key;
 use crate::proto::{Now, Placement, Token};
 
-/// The polling interval of a duty that is waiting for peers.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How many times to try removing a document while other tasks release it.
 const REMOVE_ATTEMPTS: usize = 10;
 

@@ -8,17 +8,17 @@ use tokio::time::sleep;
 
 use super::effects::Driver;
 use crate::host::net::document::activity::Dormant;
-use crate::host::net::document::dirty::Urgency;
-use crate::host::net::document::registry::DocumentGuard;
-use crate::host::proto::digest::Key;
 use crate::host::proto::multidoc::eviction::{Overflow, SWEEP_INTERVAL, Usage};
 use crate::host::proto::tasks::idle;
+use crate::net::document::effects::Urgency;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::status::store_health::Health;
 use crate::net::status::totals::IdleStats;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// The sweep interval per active document, used if the total exceeds [`SWEEP_INTERVAL`]. This limits the sweep to a small share
 /// of one core.

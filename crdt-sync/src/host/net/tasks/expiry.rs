@@ -8,10 +8,10 @@ use tokio::time::sleep;
 
 use super::effects::Driver;
 use super::persist;
+use crate::host::net::error::OpenError;
 use crate::host::proto::replica_hosts::barrier::POLL_INTERVAL;
 use crate::host::proto::tasks::expiry::{ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
 use crate::net::env::{self, BoxFuture};
-use crate::net::error::OpenError;
 use crate::net::hub::Hub;
 
 /// Shrink the store after this many ticks with deletions, even if deletions are still ongoing.

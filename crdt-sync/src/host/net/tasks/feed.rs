@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::evicted::{MAX_READ_BYTES, bytes_of};
 use super::persist;
-use crate::host::net::document::registry::DocumentGuard;
 use crate::host::proto::multidoc::eviction::named_config;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::panic_error;
 use crate::net::document::typed::{AnyDocument, DocumentFactory};
 use crate::net::env::{self, BoxFuture, spawn_blocking};

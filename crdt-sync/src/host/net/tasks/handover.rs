@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL_INTERVAL};
+use super::effects::Driver;
 use crate::host::proto::tasks::moves::{MoveTask, NextPoll};
 use crate::net::hub::Hub;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::within;
 
 /// The initial backoff between rounds. Any change resets the backoff to this value.

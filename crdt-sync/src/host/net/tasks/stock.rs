@@ -6,16 +6,30 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::effects::{Driver, POLL_INTERVAL};
+use super::effects::Driver;
+use crate::host::net::error::OpenError;
 use crate::host::proto::tasks::stock::{EscrowReview, Reclaim};
 use crate::net::env::BoxFuture;
-use crate::net::error::OpenError;
 use crate::net::hub::Hub;
-use crate::net::status::report::ReclaimReport;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::within;
 
 /// How often an idle review checks the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The result of [`Host::reclaim`](crate::Host::reclaim).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReclaimReport {
+    /// The escrow rights that can be spent again.
+    pub units: u64,
+    /// The number of documents that contain those rights.
+    pub documents: usize,
+    /// The number of documents that may still have stranded rights. The call has succeeded if this is 0.
+    pub unfinished: usize,
+    /// The members that did not complete the stability round in time, sorted.
+    pub silent: Vec<String>,
+}
 
 /// Polls the [`EscrowReview`] until the host stops.
 pub(crate) async fn review(hub: Arc<Hub>) {

@@ -23,9 +23,11 @@ use siphasher::sip::SipHasher24;
 use super::clocks::{Clocks, TOLERANCE_MS};
 use super::host_record::{AGREED, HostRecord, MAX_MEMBERS, MemberFlags, read_members, write_members};
 use super::tombstone::{NEVER, Tombstone};
-use crate::host::proto::digest::{Digest, Key};
+use crate::host::proto::digest::Digest;
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Lineage;
+use crate::proto::names::Key;
+use crate::proto::readiness::status_note::Times;
 use crate::proto::time::Now;
 use crate::proto::wire::{Reader, Writer};
 
@@ -105,16 +107,6 @@ pub(crate) struct Tombstones {
     has_header: bool,
     /// Whether the stored header lacks a change of `times`.
     are_times_changed: bool,
-}
-
-/// The watermarks that a host sends with a sync request. The module documentation explains them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Times {
-    pub(crate) agreed_ms: u64,
-    /// 0 if the store has had no link, or is from version 0.1.1.
-    pub(crate) covered_ms: u64,
-    /// A peer that still has a tombstone up to this time must not bury a newer document with it.
-    pub(crate) purged_ms: u64,
 }
 
 /// The times by which two hosts notice a store that has missed purged tombstones.

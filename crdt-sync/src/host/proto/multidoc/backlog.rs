@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use super::probe_results::{Freshness, ProbeResults};
 use crate::host::proto::deletion::paired_key;
-use crate::host::proto::digest::{Digest, FENCE, Key, Range};
+use crate::host::proto::digest::{Digest, FENCE, Range};
+use crate::proto::names::Key;
 use crate::proto::status::PeerStatus;
 
 /// The maximum number of ranges that one comparison requests. A million documents need a sixteenth of it.

@@ -9,7 +9,7 @@
 use super::mux::{CloseReason, SubstreamParams, TombstoneReport};
 use super::policy::{self, LinkContext, tombstone_report};
 use crate::host::proto::deletion::paired_key;
-use crate::host::proto::digest::Key;
+use crate::proto::names::Key;
 
 /// Returns whether the peer's terms name the same deletions as this host, so that a substream may begin.
 pub(crate) fn has_same_deletions(link: &mut impl LinkContext, name: &str, theirs: SubstreamParams) -> bool {

@@ -13,11 +13,13 @@ use self::comparison::{compare_all, handle_digests, handle_ranges, open_differin
 use super::backlog::{Backlog, STALL_TIMEOUT};
 use super::mux::notes::Note;
 use super::mux::{CloseReason, MAX_COMPARED, Mux, MuxEvent, SubstreamParams, TombstoneReport};
-use crate::host::proto::deletion::{Horizon, Times, Tombstones};
-use crate::host::proto::digest::{Digest, Key, Range};
+use crate::host::proto::deletion::{Horizon, Tombstones};
+use crate::host::proto::digest::{Digest, Range};
 use crate::proto::error::{FrameError, PeerError};
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 use crate::proto::peer_id::PeerId;
+use crate::proto::readiness::status_note::Times;
 use crate::proto::status::PeerStatus;
 use crate::proto::time::Now;
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::mux::PROBE_TTL;
-use crate::host::proto::digest::{Key, Range};
+use crate::host::proto::digest::Range;
+use crate::proto::names::Key;
 
 #[derive(Debug, Default)]
 pub(crate) struct ProbeResults {

@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use super::barrier::SyncBarrier;
 use super::context::HostContext;
 use super::review::review;
-use super::view::{ClusterView, Member, Silent};
+use super::view::{ClusterView, Member};
 use super::{owner, shares};
 use crate::host::proto::deletion::MemberFlags;
 use crate::host::proto::multidoc::probe_results::Freshness;
+use crate::proto::readiness::state::Silent;
 
 /// The condition that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

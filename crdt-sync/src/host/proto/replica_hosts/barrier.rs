@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use super::context::{HostContext, LinkParts};
 use super::review::local_status;
-use super::view::{ClusterView, Member, Silent};
-use crate::host::proto::deletion::Times;
-use crate::host::proto::digest::Key;
+use super::view::{ClusterView, Member};
 use crate::host::proto::multidoc::mux::MAX_COMPARED;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 use crate::proto::peer_id::PeerId;
+use crate::proto::readiness::state::Silent;
+use crate::proto::readiness::status_note::Times;
 
 /// The interval in which a host calls [`SyncBarrier::poll`].
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -75,10 +75,10 @@
 //! A shorter pause, and a partition that the links survive, are ordinary replication lag.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use crate::proto::readiness::origin::StoreOrigin;
+use crate::proto::readiness::state::HostState;
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
 /// restart.
@@ -92,42 +92,6 @@ const FIRST_LINK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a host waits for a comparison that makes no progress (C5). This is above the default idle timeout, so a
 /// dead link closes first.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Whether a host that keeps all documents may serve requests from its local data. Displays as the variant's name in
-/// `snake_case`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum HostState {
-    /// The host has started, and does not have the documents of its peers yet. **Not ready.**
-    #[default]
-    Joining,
-    /// The host waits for no peer.
-    Complete,
-    /// The host reaches no other host. It reads and writes its own data.
-    Isolated,
-    /// The host gets the changes that it has missed, after a new link or a pause of its process.
-    CatchingUp,
-    /// The store is older than the tombstones of the cluster, so peers reject it. **Not ready.**
-    Refused,
-}
-
-impl fmt::Display for HostState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Joining => "joining",
-            Self::Complete => "complete",
-            Self::Isolated => "isolated",
-            Self::CatchingUp => "catching_up",
-            Self::Refused => "refused",
-        })
-    }
-}
-
-impl HostState {
-    pub(crate) fn is_ready(self) -> bool {
-        !matches!(self, Self::Joining | Self::Refused)
-    }
-}
 
 /// The state of a host, and the facts from its past that the transitions need.
 #[derive(Debug, Default)]

@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::bootstrap::{Bootstrap, Certainty, Event, HostState};
-use crate::host::proto::digest::Key;
-use crate::host::proto::multidoc::mux::notes::{JoinBlocker, Notes, Trust, prefix_hash};
+use super::bootstrap::{Bootstrap, Certainty, Event};
+use crate::host::proto::multidoc::mux::notes::Notes;
 use crate::host::proto::placement::Placement;
+use crate::proto::names::Key;
 use crate::proto::readiness::origin::StoreOrigin;
+use crate::proto::readiness::state::HostState;
+use crate::proto::readiness::status_note::{JoinBlocker, Trust, prefix_hash};
 
 /// The key under which the store's tombstone table has the placement history.
 pub(crate) const HISTORY_KEY: Key = *b"placement record";

@@ -9,8 +9,8 @@ use super::bootstrap::GRACE;
 use super::context::HostContext;
 use super::review::review;
 use crate::host::proto::deletion::paired_key;
-use crate::host::proto::digest::Key;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// How completely a host has the documents of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,9 +15,9 @@ use super::absence::{is_settled, may_report_not_found};
 use super::bootstrap::GRACE;
 use super::context::{HostContext, LinkParts};
 use super::review::{review, tick};
-use super::view::Silent;
-use crate::host::proto::digest::Key;
 use crate::host::proto::multidoc::probe_results::Freshness;
+use crate::proto::names::Key;
+use crate::proto::readiness::state::Silent;
 
 /// A peer with which the host has caught up counts as partitioned after this time without a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

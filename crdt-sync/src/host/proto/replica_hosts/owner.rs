@@ -10,8 +10,9 @@
 use super::context::HostContext;
 use super::review::review;
 use super::shares;
-use super::view::{ClusterView, LinkState, Member, Silent};
+use super::view::{ClusterView, LinkState, Member};
 use crate::proto::membership::name_set::hash;
+use crate::proto::readiness::state::Silent;
 
 /// The host that decides the creation of a name, as one host sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::context::HostContext;
 use super::review::Review;
-use crate::host::proto::multidoc::mux::notes::prefix_hash;
 use crate::host::proto::multidoc::probe_results::Freshness;
+use crate::proto::readiness::status_note::prefix_hash;
 
 impl Review {
     /// Returns the other hosts that can have a document.

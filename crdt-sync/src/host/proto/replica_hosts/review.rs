@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bootstrap::{Certainty, Event, HostState, LinkSummary, Proof, Reachability};
+use super::bootstrap::{Certainty, Event, LinkSummary, Proof, Reachability};
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
-use super::view::{ClusterView, LinkState, MAX_LISTED_DEPARTED, Member, Silent};
-use crate::host::proto::deletion::{Horizon, HostRecord, MemberFlags, Times};
-use crate::host::proto::multidoc::mux::notes::{JoinBlocker, StatusNote, prefix_hash};
+use super::view::{ClusterView, LinkState, MAX_LISTED_DEPARTED, Member};
+use crate::host::proto::deletion::{Horizon, HostRecord, MemberFlags};
 use crate::host::proto::placement::Placement;
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
+use crate::proto::readiness::state::HostState;
+use crate::proto::readiness::state::Silent;
+use crate::proto::readiness::status_note::Times;
+use crate::proto::readiness::status_note::{JoinBlocker, StatusNote, prefix_hash};
 use crate::proto::time::Now;
 
 /// The result of a [`review`].

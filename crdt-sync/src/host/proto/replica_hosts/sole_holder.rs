@@ -15,7 +15,8 @@
 
 use super::context::HostContext;
 use super::review::Review;
-use super::view::{ClusterView, Silent};
+use super::view::ClusterView;
+use crate::proto::readiness::state::Silent;
 
 impl Review {
     /// Returns whether this host is the only replica host of a name, or the only member. With `Ok(true)`, the name is

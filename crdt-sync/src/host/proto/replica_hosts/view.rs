@@ -14,34 +14,24 @@
 //! | *complete* | one complete replica host has delivered its data, or all members have | [`review`](super::review) |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use super::bootstrap::{Comparison, Stage, UNREACHABLE_AFTER};
-use super::context::{DialStatus, HostContext, LinkParts};
+use super::context::{HostContext, LinkParts};
 use crate::host::proto::deletion::MemberFlags;
-#[cfg(feature = "quic")]
-use crate::host::proto::multidoc::mux::notes::JoinBlocker;
-use crate::host::proto::multidoc::mux::notes::{StatusNote, Trust};
 use crate::host::proto::placement::{Placement, Progress};
 use crate::proto::machine::Machine;
 use crate::proto::machine::named_documents::handover::StabilityNeeds;
 use crate::proto::membership::list::MemberState;
 use crate::proto::membership::name_set::{NameSet, hash};
+use crate::proto::readiness::dials::DialStatus;
+use crate::proto::readiness::state::Silent;
+#[cfg(feature = "quic")]
+use crate::proto::readiness::status_note::JoinBlocker;
+use crate::proto::readiness::status_note::{StatusNote, Trust};
 
-/// The maximum number of names in the message of [`Silent`].
-const MAX_NAMES_SHOWN: usize = 8;
 /// Above this many departed members, a view lists only those with known flags. They have no data, and a fleet leaves thousands.
 pub(super) const MAX_LISTED_DEPARTED: usize = 128;
-
-/// The members that have not responded.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-#[doc(alias = "unresponsive members")]
-pub struct Silent {
-    /// Their names, sorted. The address of a configured peer stands for a member that this host has never reached.
-    pub names: Vec<String>,
-}
 
 /// The members of the cluster at one moment, as one host sees them.
 #[derive(Debug)]
@@ -483,25 +473,3 @@ impl LinkState {
         Some(flags)
     }
 }
-
-impl Silent {
-    /// Returns an error with these names, if there are any.
-    pub(crate) fn check<'a>(names: impl IntoIterator<Item = &'a String>) -> Result<(), Self> {
-        let names: BTreeSet<&String> = names.into_iter().collect();
-        if names.is_empty() { Ok(()) } else { Err(Self { names: names.into_iter().cloned().collect() }) }
-    }
-}
-
-impl fmt::Display for Silent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shown, others) = self.names.split_at(self.names.len().min(MAX_NAMES_SHOWN));
-        match (shown, others.len()) {
-            ([], _) => f.write_str("the other members have not answered"),
-            ([name], _) => write!(f, "the member {name} has not answered"),
-            (_, 0) => write!(f, "the members {} have not answered", shown.join(", ")),
-            (_, more) => write!(f, "the members {} and {more} more have not answered", shown.join(", ")),
-        }
-    }
-}
-
-impl std::error::Error for Silent {}

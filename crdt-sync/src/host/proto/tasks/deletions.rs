@@ -11,11 +11,11 @@ use crdt_core::Json;
 use super::effects::{HostEffects, Outcome};
 use crate::host::proto::deletion::tombstone::Tombstone;
 use crate::host::proto::deletion::{HEADER_KEY, PurgePermit};
-use crate::host::proto::digest::Key;
 use crate::host::proto::multidoc::deletion;
 use crate::host::proto::multidoc::mux::TombstoneReport;
 use crate::host::proto::multidoc::policy::LinkContext;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// Deletes a document if the host has it and `try_bury` [buries](HostEffects::bury) it. Returns whether it was deleted.
 pub(crate) async fn delete<H: HostEffects>(

@@ -9,10 +9,12 @@ use super::effects::HostEffects;
 use super::links::publish_members;
 use super::stock::{EscrowHandover, documents_with_rights};
 use crate::host::proto::deletion::paired_key;
-use crate::host::proto::digest::{Key, Range};
+use crate::host::proto::digest::Range;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::policy::{self, LinkContext};
+use crate::proto::drain::is_received;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// The interval between requests that peers flush their stores.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -39,7 +41,7 @@ pub(crate) struct Drain<H: HostEffects> {
 /// The durability of one document, as far as the backlogs do not track it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CopyStatus {
-    /// Whether the document needs no further copy: see [`is_replicated`].
+    /// Whether the document needs no further copy: see [`is_replicated`](crate::proto::drain::is_replicated).
     pub(crate) is_replicated: bool,
     /// Whether this host has the document in a persistent store.
     pub(crate) is_stored: bool,
@@ -243,31 +245,3 @@ fn awaits_response<H: HostEffects>(host: &mut H, document: &H::Document) -> bool
         link.mux(|mux| mux.is_open_or_reopening(name)) || !link.backlog(|backlog| backlog.is_compared())
     })
 }
-
-/// Returns whether the engine has left, and no linked peer and no store lacks data. Sent data is not enough: the peer's
-/// process may not have read it when the connection closes, or may need a state transfer first.
-pub(crate) fn is_flushed(engine: &Machine) -> bool {
-    engine.is_drained_to_store()
-        && engine.escrow().has_left()
-        && engine.is_received_by_all(&engine.updates_to_drain())
-}
-
-/// Returns whether a persistent store has all updates that this node is responsible for.
-pub(crate) fn is_stored(engine: &Machine) -> bool {
-    engine.durable().is_some() && engine.is_drained_to_store()
-}
-
-/// Returns whether a connected peer has stored all updates that this node is responsible for, if there are any.
-pub(crate) fn is_replicated(engine: &Machine) -> bool {
-    let applied = engine.applied_to_drain();
-    is_received(engine) && (applied.updates().is_empty() || engine.replicas_covering(&applied) > 0)
-}
-
-/// Returns whether a connected peer has received all updates that this node is responsible for, if there are any.
-pub(crate) fn is_received(engine: &Machine) -> bool {
-    let required = engine.updates_to_drain();
-    required.updates().is_empty() || engine.is_received(&required)
-}
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::host::proto::digest::Key;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::mux::CloseReason;
 use crate::host::proto::multidoc::policy::LinkContext;
@@ -11,6 +10,7 @@ use crate::host::proto::placement::Placement;
 use crate::host::proto::replica_hosts::context::HostContext;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
+use crate::proto::names::Key;
 use crate::proto::time::Now;
 use crate::proto::token::Token;
 
@@ -105,7 +105,7 @@ pub(crate) trait HostEffects: HostContext {
     }
     /// Returns whether the store has these updates. The host may wait for that.
     async fn stored(&self, document: &Self::Document, token: &Token) -> bool;
-    /// Returns whether a document [is flushed](super::drain::is_flushed). The host may wait for that.
+    /// Returns whether a document [is flushed](crate::proto::drain::is_flushed). The host may wait for that.
     async fn flushed(&self, document: &Self::Document) -> bool;
     /// Returns the stored documents that have or had rights.
     async fn stored_with_rights(&mut self) -> Result<Vec<String>, Self::Error>;

@@ -7,13 +7,15 @@ use std::time::Duration;
 use super::deletions::{delete_if_due, purge};
 use super::effects::{HostEffects, Outcome};
 use crate::host::proto::deletion::clocks::Clocks;
-use crate::host::proto::deletion::{MemberFlags, PurgePermit, Times};
-use crate::host::proto::digest::Key;
+use crate::host::proto::deletion::{MemberFlags, PurgePermit};
 use crate::host::proto::multidoc::mux::CloseReason;
 use crate::host::proto::replica_hosts::barrier::{self, Acks, POLL_INTERVAL, SyncBarrier};
 use crate::host::proto::replica_hosts::context::HostContext;
-use crate::host::proto::replica_hosts::view::{ClusterView, Silent};
+use crate::host::proto::replica_hosts::view::ClusterView;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
+use crate::proto::readiness::state::Silent;
+use crate::proto::readiness::status_note::Times;
 
 /// The interval between checks for expired documents.
 const TICK: Duration = Duration::from_secs(1);

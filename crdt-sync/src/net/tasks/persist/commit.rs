@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::host::net::document::dirty::Urgency;
-use crate::host::net::document::registry::DocumentGuard;
+use crate::net::document::effects::Urgency;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::{Loaded, WriteLock};
 use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;

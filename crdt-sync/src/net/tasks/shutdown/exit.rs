@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::CLOSE_TIME;
-use crate::host::net::tasks::effects::POLL_INTERVAL;
 use crate::net::hub::Hub;
 use crate::net::tasks::shutdown;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::{flush_store, within};
 use crate::proto::machine::Machine;
 

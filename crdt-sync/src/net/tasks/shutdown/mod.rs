@@ -12,12 +12,9 @@ use tokio::time::sleep;
 
 use super::wait::within;
 use super::{join, persist};
-use crate::host::net::tasks::effects::{Driver, POLL_INTERVAL};
+use crate::host::net::tasks::effects::Driver;
 use crate::host::net::tasks::persist::deletions;
-use crate::host::proto::digest::Key;
-use crate::host::proto::tasks::drain::{
-    CopyStatus, Drain, TombstoneStatus, is_received, is_replicated, is_stored,
-};
+use crate::host::proto::tasks::drain::{CopyStatus, Drain, TombstoneStatus};
 use crate::host::proto::tasks::links::{record_end_of_join, record_readiness};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::node_task::node_task;
@@ -26,7 +23,10 @@ use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::status::report::DrainReport;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
+use crate::net::tasks::wait::POLL_INTERVAL;
+use crate::proto::drain::{is_received, is_replicated, is_stored};
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// The minimum time that a shutdown step waits for unresponsive peers or the store.
 const MIN_SHUTDOWN_TIME: Duration = Duration::from_millis(250);

@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::host::net::tasks::effects::{Driver, POLL_INTERVAL};
-use crate::host::proto::tasks::drain::is_received;
+use crate::host::net::tasks::effects::Driver;
 use crate::host::proto::tasks::effects::HostEffects;
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE_TIMEOUT;
+use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::within;
+use crate::proto::drain::is_received;
 use crate::proto::machine::Machine;
 use crate::proto::readiness::join::Untried;
 

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::deletions;
-use crate::host::net::document::registry::DocumentGuard;
+use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::jitter;
 use crate::net::hub::Hub;

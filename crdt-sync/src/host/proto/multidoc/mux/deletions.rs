@@ -7,8 +7,9 @@ use super::notes::Note;
 use super::{CloseReason, Mux, MuxEvent, SubstreamParams};
 use crate::host::proto::deletion::Horizon;
 use crate::host::proto::deletion::tombstone::Tombstone;
-use crate::host::proto::digest::{Key, Range};
+use crate::host::proto::digest::Range;
 use crate::proto::error::PeerError;
+use crate::proto::names::Key;
 
 /// A *want* with this key announces support for tombstones. A second key has the two times of a [`Horizon`]. A host
 /// whose store keeps no tombstones sends none.

@@ -4,8 +4,9 @@ use super::MAX_NAME;
 use super::deletions::TombstoneReport;
 use crate::host::proto::deletion::tombstone::Tombstone;
 use crate::host::proto::deletion::{read_members, write_members};
-use crate::host::proto::digest::{Digest, Key, MAX_PER_FRAME, Range};
+use crate::host::proto::digest::{Digest, MAX_PER_FRAME, Range};
 use crate::proto::error::{FrameError, PeerError};
+use crate::proto::names::Key;
 use crate::proto::wire::{Reader, Writer};
 
 /// The version of this stream.

@@ -57,9 +57,10 @@ use self::schedule::Schedule;
 use self::substream::{HalfState, Substream};
 pub(crate) use self::turns::Next;
 use crate::host::proto::deletion::Horizon;
-use crate::host::proto::digest::{Digest, Key, MAX_PER_FRAME, Range, RangeResponse};
+use crate::host::proto::digest::{Digest, MAX_PER_FRAME, Range, RangeResponse};
 use crate::proto::activity::Activity;
 use crate::proto::error::PeerError;
+use crate::proto::names::Key;
 
 /// The longest name of a document, in bytes.
 pub(crate) const MAX_NAME: usize = 255;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use super::Mux;
 use super::frame::Frame;
 use crate::host::proto::deletion::paired_key;
-use crate::host::proto::digest::{Digest, FENCE, Key, Range, RangeResponse};
+use crate::host::proto::digest::{Digest, FENCE, Range, RangeResponse};
+use crate::proto::names::Key;
 
 /// The time for which the response to a probe is kept.
 pub(crate) const PROBE_TTL: Duration = Duration::from_secs(30);

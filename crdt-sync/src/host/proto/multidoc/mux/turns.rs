@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::frame::{Frame, SubstreamParams};
 use super::substream::HalfState;
 use super::{MAX_FRAGMENTED, Mux};
-use crate::host::proto::digest::Key;
 use crate::proto::machine::named_documents::substreams::Pending;
+use crate::proto::names::Key;
 
 /// The next output for the peer.
 #[derive(Debug, PartialEq, Eq)]

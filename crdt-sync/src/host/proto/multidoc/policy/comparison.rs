@@ -5,9 +5,10 @@ use std::ops::RangeInclusive;
 
 use super::{LinkContext, flush_tombstones, record_new, tombstone_report, tombstone_sent, watch_from};
 use crate::host::proto::deletion::{Tombstones, paired_key};
-use crate::host::proto::digest::{Digest, FENCE, Key, Plan, Range, RangeResponse, compare, plan};
+use crate::host::proto::digest::{Digest, FENCE, Plan, Range, RangeResponse, compare, plan};
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::proto::machine::Machine;
+use crate::proto::names::Key;
 
 /// Returns the digests of documents and tombstones, sorted. Without `with_tombstones`, only those of documents.
 fn digests(link: &impl LinkContext, keys: RangeInclusive<Key>, with_tombstones: bool) -> Vec<Digest> {

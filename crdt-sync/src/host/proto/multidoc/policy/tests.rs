@@ -1,7 +1,7 @@
 use super::*;
-use crate::host::proto::digest::key_of;
 use crate::host::proto::multidoc::deletion;
 use crate::host::proto::multidoc::mux::Next;
+use crate::proto::names::key_of;
 
 const NAME: &str = "a";
 
