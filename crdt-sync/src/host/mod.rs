@@ -28,6 +28,14 @@ pub use self::proto::deletion::DeletionMark;
 #[cfg(all(fuzzing, feature = "quic", feature = "redb"))]
 pub use self::proto::fuzzing;
 pub use self::proto::placement::{Placement, PlacementError};
+#[doc(hidden)]
+pub use self::proto::replica_hosts::absence::{AbsenceCheck, Need, Obstacle};
+#[doc(hidden)]
+pub use self::proto::replica_hosts::coverage::Coverage;
+#[doc(hidden)]
+pub use self::proto::replica_hosts::lookup::{Dependence, Lookup};
+#[doc(hidden)]
+pub use self::proto::replica_hosts::owner::Owner;
 #[cfg(feature = "quic")]
 pub use crate::net::DrainReport;
 pub use crate::store::ChangeKind;

@@ -32,12 +32,13 @@
 // - `transport`: the socket and QUIC
 // - `status`: the values that a node reports
 // - `error`: the errors of the public API
-// - `document`: one loaded document, and the table of all documents
+// - `document`: one loaded document
 // - `reads`: indexes and snapshots of a document
 // - `link`: one connection, and the tables of all peers
-// - `hub`: the shared state of a host
+// - `seam`: the calls to the layer for named documents
+// - `hub`: the shared state of a node
 // - `tasks`: background tasks and asynchronous operations
-// - `api`: `Node`, `Host` and their builders
+// - `api`: `Node` and its builder
 
 pub(crate) mod api;
 pub(crate) mod config;
@@ -49,12 +50,16 @@ pub(crate) mod link;
 mod reads;
 pub(crate) mod replicated;
 mod runtime;
+pub(crate) mod seam;
 #[cfg(feature = "sim")]
 mod simulation;
 pub(crate) mod status;
 pub(crate) mod tasks;
 pub(crate) mod tls;
 pub(crate) mod transport;
+
+use self::seam::DocumentLayer;
+use crate::host::net::layer;
 
 pub use api::builder::Builder;
 pub use api::bulk::UpdateEachError;

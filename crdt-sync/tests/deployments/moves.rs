@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_core::json::{self, Kind, Kinds};
-use crdt_sync::host::{OpenError, Placement};
-use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::host::{Dependence, Lookup, OpenError, Placement};
 use crdt_sync::sim::SimRng;
 use crdt_sync::store::FaultyStore;
 use crdt_sync::{Host, NodeError, Reason, TryError};

@@ -10,8 +10,7 @@ use axum::response::{IntoResponse, Response};
 use crdt_core::Json;
 use crdt_core::json::pointer_steps;
 use crdt_sync::Host;
-use crdt_sync::host::{OpenError, SingleUse};
-use crdt_sync::proto::{Dependence, Lookup, Need};
+use crdt_sync::host::{Dependence, Lookup, Need, OpenError, SingleUse};
 use crdt_sync::status::Silent;
 use serde::{Deserialize, Serialize};
 

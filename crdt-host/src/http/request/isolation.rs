@@ -7,7 +7,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use crdt_sync::proto::Coverage;
+use crdt_sync::host::Coverage;
 use tokio::time::sleep;
 
 use super::placement::retry_later;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use crdt_sync::Host;
-use crdt_sync::proto::{Coverage, Need};
+use crdt_sync::host::{Coverage, Need};
 use crdt_sync::status::Silent;
 
 use super::placement::ARRIVAL_TIMEOUT;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
 use crdt_sync::Host;
-use crdt_sync::proto::{AbsenceCheck, Lookup, Need};
+use crdt_sync::host::{AbsenceCheck, Lookup, Need};
 use crdt_sync::status::Silent;
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use crdt_sync::Host;
-use crdt_sync::proto::Coverage;
+use crdt_sync::host::Coverage;
 use serde::Deserialize;
 
 use crate::access::Right;

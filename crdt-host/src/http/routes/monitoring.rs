@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use crdt_sync::proto::Obstacle;
+use crdt_sync::host::Obstacle;
 use metrics::{gauge, with_local_recorder};
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use crdt_sync::WaitError;
-use crdt_sync::proto::Coverage;
+use crdt_sync::host::Coverage;
 use futures_util::future::try_join_all;
 use futures_util::stream::unfold;
 use serde::Deserialize;

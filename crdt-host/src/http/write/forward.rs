@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, Method, StatusCode};
 use crdt_sync::Host;
-use crdt_sync::host::CallError;
-use crdt_sync::proto::{AbsenceCheck, Need, Owner};
+use crdt_sync::host::{AbsenceCheck, CallError, Need, Owner};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

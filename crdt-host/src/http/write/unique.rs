@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
-use crdt_sync::proto::Need;
+use crdt_sync::host::Need;
 
 use super::idempotency::RequestIdentity;
 use crate::http::message::failure::Failure;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use crdt_core::Json;
-use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::host::{Dependence, Lookup};
 use crdt_web::server::Refusal;
 use tokio::time::{sleep, timeout};
 

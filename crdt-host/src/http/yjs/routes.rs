@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use crdt_sync::proto::Dependence;
+use crdt_sync::host::Dependence;
 use crdt_web::server::{Refusal, refuse};
 use tokio::time::Instant;
 

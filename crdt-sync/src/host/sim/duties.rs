@@ -20,10 +20,12 @@ use crate::host::proto::tasks::drain::{CopyStatus, Drain, TombstoneStatus};
 use crate::host::proto::tasks::effects::HostEffects;
 use crate::host::proto::tasks::expiry::{self, ACK_TIMEOUT, ExpiredNameWait, ExpiryTask};
 use crate::host::proto::tasks::idle::update_replica_hosts;
-use crate::host::proto::tasks::links::{FEW_PEERS, ReviewTask};
+use crate::host::proto::tasks::links::ReviewTask;
 use crate::host::proto::tasks::moves::NextPoll;
 use crate::host::proto::tasks::stock::{EscrowReview, Reclaim};
 use crate::proto::drain;
+use crate::proto::machine::Machine;
+use crate::proto::readiness::FEW_PEERS;
 
 /// The poll interval while a task is in progress and no input arrives.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -253,11 +255,19 @@ impl<T: Wire> Host<T> {
         }
     }
 
+    /// Returns whether the root and all named documents are flushed.
+    fn flush_all(&mut self, drain: &mut Drain<Self>) -> bool {
+        if !drain.is_flushing() {
+            self.root_input(Machine::begin_drain);
+        }
+        run(drain.flush(self)) && self.root(drain::is_flushed)
+    }
+
     fn poll_drain(&mut self) {
         let Some((mut drain, started_at)) = self.drain.take() else { return };
         let elapsed = self.now.mono - started_at;
         let is_handing_over = elapsed < drain.handover_timeout && !run(drain.hand_over(self));
-        let is_flushing = !is_handing_over && !run(drain.flush(self)) && elapsed < DRAIN_TIMEOUT;
+        let is_flushing = !is_handing_over && !self.flush_all(&mut drain) && elapsed < DRAIN_TIMEOUT;
         if is_handing_over || is_flushing {
             self.drain = Some((drain, started_at));
             return;

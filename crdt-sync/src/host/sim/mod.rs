@@ -36,9 +36,9 @@ pub use self::cluster::{HostEvent, HostsConfig};
 pub use self::disk::{HostDisk, NameRecord};
 use self::host::{Host, Settings};
 use self::link::Stream;
-use crate::host::proto::multidoc::output::FRAME_BYTES;
 use crate::host::proto::multidoc::policy;
 use crate::proto::Written;
+use crate::proto::config::FRAME_BYTES;
 use crate::sim::error::SimError;
 use crate::sim::speed::{LinkSpeed, Queue};
 

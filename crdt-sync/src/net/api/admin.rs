@@ -1,5 +1,6 @@
 //! Methods for operators: status, peers, simulated partitions, certificates and revocation.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::node::Node;
@@ -11,6 +12,7 @@ use crate::net::tasks::admin;
 use crate::net::tasks::collect_status;
 use crate::net::tasks::readiness;
 use crate::net::tls::certs::Identity;
+use crate::proto::Member;
 use crate::proto::machine::Machine;
 
 /// # Status, peers and certificates
@@ -42,8 +44,7 @@ impl<T: Replicated> Node<T> {
         let hub = self.hub();
         let loaded = self.loaded();
         let engine = loaded.user_read(|engine| engine.status_at(hub.now().mono))?;
-        let status = collect_status::collect_status(hub, engine, loaded.conflicts.counts());
-        Ok(collect_status::with_rejections(status, loaded))
+        Ok(collect_status::collect_status(hub, loaded, engine, loaded.conflicts.counts()))
     }
 
     /// Returns whether the node is ready, and all its problems. Load balancers, supervisors and operators need
@@ -62,6 +63,20 @@ impl<T: Replicated> Node<T> {
             );
         }
         Readiness { join_obstacles, ..Readiness::new(reasons) }
+    }
+
+    /// Returns the other members of the cluster, with their addresses and whether they can be reached.
+    ///
+    /// # Errors
+    /// If the call comes from within the node's own `update` or `read`.
+    pub fn members(&self) -> Result<Vec<Member>, NodeError> {
+        self.hub().root.guarded_read(Machine::members)
+    }
+
+    /// Marks the node as not [ready](Node::readiness), so that load balancers route elsewhere before it shuts down. The node keeps
+    /// working.
+    pub fn announce_stop(&self) {
+        self.hub().is_stop_announced.store(true, Ordering::Relaxed);
     }
 
     /// Dials this peer too, as if it had been among [`Builder::peers`](crate::Builder::peers). Use it for

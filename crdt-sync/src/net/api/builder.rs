@@ -12,26 +12,20 @@ use tracing::Instrument;
 use super::exit;
 use super::host_guard::HostGuard;
 use super::node::Node;
-use crate::host::net::document::access::AccessRule;
-use crate::host::net::document::summary::Summaries;
-use crate::host::net::document::tombstones::SharedTombstones;
-use crate::host::net::tasks::count_conflicts::{self, count_conflicts};
-use crate::host::net::tasks::{evict, handover, stock};
-use crate::host::net::tasks::{expiry, keepers};
-use crate::host::proto::replica_hosts::completeness::{Completeness, Startup};
 use crate::net::config::NetConfig;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::node_task::node_task;
 use crate::net::document::store::StoreHandle;
-use crate::net::document::typed::ValueCheck;
-use crate::net::document::typed::{Document, DocumentFactory};
+use crate::net::document::typed::Document;
 use crate::net::env;
 use crate::net::env::BoxFuture;
 use crate::net::error::StartError;
 use crate::net::hub::{Hub, Parts, spawn};
+use crate::net::layer;
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::runtime::NodeRuntime;
+use crate::net::seam::{HostLayer, Start};
 #[cfg(feature = "mdns")]
 use crate::net::tasks::dial::lan::Lan;
 use crate::net::tasks::dial::members::link_members;
@@ -47,10 +41,8 @@ use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
-use crate::proto::membership::roster::stored::ReadinessMark;
-use crate::proto::readiness::join::Join;
 use crate::proto::readiness::origin::StoreOrigin;
-use crate::proto::{Config, Now, Placement, PlacementError};
+use crate::proto::{Config, Now};
 use crate::store::Store;
 
 /// The settings of a node that is about to start, from [`Node::builder`].
@@ -86,16 +78,9 @@ pub(crate) struct Settings {
     evict_after: Option<Duration>,
     #[cfg(feature = "mdns")]
     finds_peers: bool,
-    pub(crate) keeps_all: bool,
-    /// The type for documents that only peers open, and whether it is a struct.
-    pub(crate) kept_type: Option<(DocumentFactory, bool)>,
     must_join: bool,
-    pub(crate) decides_creations: bool,
     borrows_runtime: bool,
-    pub(crate) assumed_type: Option<Summaries>,
-    pub(crate) access: Option<AccessRule>,
-    pub(crate) placement: Placement,
-    pub(crate) value_check: Option<ValueCheck>,
+    pub(crate) host: layer::Settings,
 }
 
 impl<T> Default for Builder<T> {
@@ -356,9 +341,7 @@ impl Settings {
         config.reuse_replica_ids |= self.reuse_replica_ids;
         config.retire_after = self.retire_after.or(config.retire_after);
         config.evict_after = self.evict_after.or(config.evict_after);
-        if config.few_links && !self.placement.is_empty() {
-            return Err(PlacementError::Unsupported.into());
-        }
+
         check_names(identity, &config, &self.peers)?;
         Ok(config)
     }
@@ -397,8 +380,24 @@ impl Settings {
         };
         let has_store = store.is_some();
         let (store_handle, documents) = StoreHandle::open(store).await.map_err(StartError::Store)?;
-        let tombstones = SharedTombstones::open(&store_handle, self.net.keep_tombstones).await;
-        let (tombstones, history) = tombstones.map_err(StartError::Store)?;
+        let has_confirmation = store_handle.with(|store| store.is_confirmed()).await == Some(true);
+        let settings = StoreOrigin {
+            must_join: self.must_join,
+            has_peers: !self.peers.is_empty(),
+            is_empty: documents.is_empty(),
+            ..StoreOrigin::default()
+        };
+        let mut origin = settings.with_root(&*engine.read(), has_confirmation);
+        let config = Machine::config(&*engine.read()).clone();
+        let start = Start {
+            config: &config,
+            net: &self.net,
+            store: &store_handle,
+            documents,
+            has_confirmation,
+            origin: &mut origin,
+        };
+        let host = Hub::open(self.host, start).await.map_err(StartError::Store)?;
         let opened = socket::open(listen, quic, server);
         let cannot_listen = |error| StartError::Listen { address: listen, error };
         let (endpoint, replacement) = opened.map_err(cannot_listen)?;
@@ -416,37 +415,19 @@ impl Settings {
             endpoint,
             trust,
             store_handle,
-            tombstones,
-            keeps_all: self.keeps_all,
-            access: self.access,
+            host,
         };
         let hub = Arc::new(Hub::new(parts));
         hub.links().socket = replacement.shared.clone();
-        let is_empty = documents.is_empty() && hub.read(|engine| engine.vector().is_empty());
-        let has_peers = !self.peers.is_empty();
-        let origin = StoreOrigin { must_join: self.must_join, has_peers, is_empty, ..StoreOrigin::default() };
-        let start = Startup {
-            placement: self.placement,
-            origin,
-            decides_creations: self.decides_creations,
-            ..Startup::default()
-        };
-        recover_completeness(&hub, start, &history).await;
-        hub.documents.register_stored(&hub.cluster, documents, self.assumed_type.is_some());
-        hub.documents.set_assumed_type(self.kept_type, self.value_check);
-        if let Some(summaries) = self.assumed_type {
-            let make = hub.documents.summaries.get_or_init(|| summaries).make;
-            count_conflicts::restore_summaries(&hub).await;
-            spawn(&hub, count_conflicts(hub.clone(), make));
-        }
-        hub.restore_lags();
+        join::begin(&hub, origin);
+        hub.restore().await;
         hub.set_validity(identity.validity());
         if self.frozen {
             hub.input(Machine::freeze);
         }
         hub.store_health.set_open(has_store);
         spawn(&hub, monitor::supervise_socket(hub.clone(), replacement));
-        start_tasks(&hub, self.peers, history);
+        start_tasks(&hub, self.peers);
         #[cfg(feature = "mdns")]
         if let Some(lan) = lan {
             spawn(&hub, lan.discover(hub.clone()));
@@ -456,16 +437,13 @@ impl Settings {
     }
 }
 
-/// Spawns a host's background tasks. `history` is the encoded placement history.
-fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
+/// Spawns a node's background tasks.
+fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>) {
     tokio::spawn(node_task(root::run_store(hub.clone()).instrument(hub.span())));
-    spawn(hub, evict::sweep(hub.clone()));
-    if hub.store_handle.is_configured {
-        spawn(hub, stock::review(hub.clone()));
-    }
+
     spawn(hub, presence::refresh(hub.clone()));
     spawn(hub, monitor::close_expired_links(hub.clone()));
-    if hub.documents.len() > 0 {
+    if hub.has_named_documents() {
         hub.input(|engine, _| hub.disable_eviction(engine));
     }
     for peer in peers {
@@ -475,58 +453,9 @@ fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>, history: Vec<u8>) {
     // assume that it is the first of a new cluster.
     spawn(hub, accept::accept(hub.clone()));
     spawn(hub, link_members(hub.clone()));
-    spawn(hub, keepers::run(hub.clone()));
-    spawn(hub, expiry::run(hub.clone()));
+    spawn(hub, join::run(hub.clone()));
     monitor::spawn(hub);
-    spawn(hub, handover::run(hub.clone(), history));
-}
-
-/// Determines whether the recovered store is complete, and begins the join. `start` supplies the startup facts that the hub lacks.
-async fn recover_completeness(hub: &Hub, start: Startup<'_>, history: &[u8]) {
-    let (mark, awaits_updates) = hub.read(|engine| (engine.readiness_mark(), engine.awaits_stored_updates()));
-    // A custom store can claim to be confirmed from the start.
-    let may_be_complete =
-        mark != Some(ReadinessMark::Waiting) || hub.tombstones.lock().host_record().was_complete();
-    let has_confirmation = hub.store_handle.with(|store| store.is_confirmed()).await == Some(true);
-    let is_confirmed = has_confirmation && may_be_complete && !start.origin.is_empty;
-    let is_copy = mark == Some(ReadinessMark::Complete) && !has_confirmation;
-    let (is_enabled, was_confirmed, is_joining) = hub.edit_tombstones(|tombstones| {
-        if is_confirmed {
-            tombstones.host_record_mut().mark_complete();
-        }
-        let record = tombstones.host_record();
-        (tombstones.is_enabled(), record.was_complete(), record.is_joining())
-    });
-    let origin = StoreOrigin {
-        is_confirmed,
-        is_copy,
-        was_confirmed,
-        is_joining,
-        awaits_updates,
-        mark,
-        ..start.origin
-    };
-    let completeness = Completeness::new(Startup {
-        name: &hub.name,
-        keeps_all: hub.keeps_all,
-        few_links: hub.few_links,
-        has_fixed_peers: !hub.net.dial_members,
-        history: is_enabled.then_some(history),
-        origin,
-        ..start
-    });
-    hub.input(|engine, _| {
-        engine.set_complete(is_confirmed);
-        if completeness.bootstrap.is_new() {
-            engine.set_readiness_mark(ReadinessMark::Waiting);
-        }
-        if hub.has_root {
-            let mut join = Join::new(engine, origin);
-            join.publish(engine);
-            *hub.placement.join.lock() = join;
-        }
-    });
-    *hub.placement.completeness.write() = completeness;
+    hub.spawn_tasks();
 }
 
 fn parse_networks(allowed: &[String]) -> Result<Vec<Network>, StartError> {

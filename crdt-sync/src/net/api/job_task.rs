@@ -21,6 +21,7 @@ use crate::net::document::typed::Document;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::seam::{HostLayer, Need};
 use crate::net::tasks::shutdown;
 
 /// After a round of all closures, the task pauses for as long as it held the lock, within these limits. So a burst of
@@ -59,7 +60,7 @@ impl<T: Replicated> Node<T> {
             self.hub().runtime.handle().spawn(node_task(Refresher::new(self).run()));
         }
         // A named document gets the writes of peers at once only after it was offered to them.
-        self.hub().open_substreams_once(self.loaded());
+        self.hub().request(self.loaded(), Need::Changes);
     }
 }
 

@@ -41,18 +41,18 @@ pub(super) mod bulk;
 #[cfg(doctest)]
 mod compile_tests;
 pub(super) mod imports;
-pub(super) mod ready;
+pub(crate) mod ready;
 pub(super) mod undo;
 
-pub(super) mod backup;
+pub(crate) mod backup;
 mod blocking;
 mod exit;
 pub(crate) mod host_guard;
 mod job_task;
 mod node_internals;
-pub(super) mod pipe;
+pub(crate) mod pipe;
 pub(super) mod presence;
-pub(super) mod retire;
+pub(crate) mod retire;
 pub(super) mod sort_keys;
 pub(super) mod stream;
 pub(super) mod subscription;

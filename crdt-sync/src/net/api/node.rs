@@ -29,6 +29,7 @@ use crate::net::env;
 use crate::net::error::{NodeError, TryError, WaitError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::seam::{HostLayer, Need};
 use crate::net::status::conflicts::ConflictRecord;
 use crate::net::tasks::shutdown;
 use crate::proto::document::Typed;
@@ -284,7 +285,7 @@ impl<T: Replicated> Node<T> {
     #[doc(alias("synced", "ready", "loaded"))]
     pub async fn asked(&self, limit: Duration) -> Result<bool, NodeError> {
         // A named document may not be replicating with any peer yet, in which case no response would arrive.
-        self.hub().open_substreams_once(self.loaded());
+        self.hub().request(self.loaded(), Need::Changes);
         self.loaded().wait_for_sync(self.hub(), limit).await
     }
 }
@@ -326,7 +327,7 @@ impl<T: Replicated> Node<T> {
         if self.loaded().is_root() {
             shutdown::drain(self.hub()).await.is_complete
         } else {
-            self.loaded().shutdown_document(self.hub()).await
+            shutdown::named_document(self.hub(), self.loaded()).await
         }
     }
 
@@ -388,7 +389,7 @@ impl<T: Replicated> Node<T> {
     #[must_use]
     pub fn subscribe(&self) -> Subscription<T> {
         // A subscriber wants the writes of peers at once, so a named document starts its exchange with all of them now.
-        self.hub().open_substreams_once(self.loaded());
+        self.hub().request(self.loaded(), Need::Changes);
         let end = self.handle.subscriptions_end.get_or_init(watch::Sender::default);
         Subscription::new(self.hub(), self.loaded(), end.subscribe())
     }

@@ -18,8 +18,9 @@ use crate::net::env;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
+use crate::net::seam::{HostLayer, Need};
 use crate::proto::machine::Machine;
-use crate::proto::{Checks, DeletionMark, Now, PeerError, PeerId};
+use crate::proto::{Checks, Now, PeerError, PeerId};
 
 /// The preferred message size, used when the engine can split its output.
 const TARGET_MESSAGE_BYTES: usize = 16 << 10;
@@ -69,8 +70,8 @@ const COALESCE_WINDOW: Duration = Duration::from_millis(15);
 /// # }
 /// ```
 pub struct Pipe {
-    pub(super) hub: Arc<Hub>,
-    document: DocumentGuard,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) document: DocumentGuard,
     peer: PeerId,
     local_end: Arc<LocalEnd>,
     /// Whether the node validates each change from this client.
@@ -87,8 +88,8 @@ struct LocalEnd {
 struct State {
     rejection: Option<PeerError>,
     deletion_check: DeletionCheck,
-    /// The deletion mark from the client's previous link, if it supplied one.
-    mark: Option<DeletionMark>,
+    /// The bytes of the deletion mark from the client's previous link, if it supplied one.
+    mark: Option<[u8; 12]>,
     /// The start of the current coalescing window.
     window_start: Instant,
     /// The number of small messages sent in the current window.
@@ -179,32 +180,12 @@ impl Pipe {
         let end = Arc::new(LocalEnd { wake: Notify::new(), state: Mutex::new(state) });
         let document = DocumentGuard::new(document.clone());
         document.acquire_handle();
-        hub.open_substreams_once(&document);
+        hub.request(&document, Need::Changes);
         let pipe =
             Self { hub: hub.clone(), document, peer: hub.next_peer(), local_end: end, is_validated: false };
         pipe.document
             .attach(hub, pipe.peer, pipe.local_end.clone(), |engine, now| connect(engine, pipe.peer, now));
         Ok(pipe)
-    }
-
-    /// Continues from the replica's last link, in which this call returned `last`. Pass the default for a new replica. Call it
-    /// before the first message.
-    ///
-    /// Every pipe rejects a copy of a [deleted](crate::Host::delete) document. Given the mark, it also rejects a copy
-    /// whose tombstone may have been purged. Send the result to the replica, which saves it once the first message from
-    /// [`next`](Pipe::next) arrives. After this call, `next` waits for the replica's first message.
-    ///
-    /// Returns `None` if this host lacks a deletion that the replica knows of. The replica should retry later.
-    #[must_use]
-    pub fn resume(&self, last: DeletionMark) -> Option<DeletionMark> {
-        self.local_end.lock().mark = Some(last);
-        let key = self.hub.key_of(&self.document.name);
-        let now_ms = env::wall_ms();
-        let tombstones = self.hub.tombstones.lock();
-        if tombstones.compare(&key, last, now_ms).is_lt() {
-            return None;
-        }
-        Some(tombstones.mark(&key, now_ms))
     }
 
     /// Waits for the next message to the replica. If the future is dropped early, no message is lost.
@@ -281,12 +262,16 @@ impl Pipe {
         self.hub.max_frame
     }
 
+    pub(crate) fn expect_mark(&self, mark: [u8; 12]) {
+        self.local_end.lock().mark = Some(mark);
+    }
+
     /// Checks whether the client's copy belongs to a deleted document, as soon as its hello has arrived.
     fn run_deletion_check(&self, engine: &mut Machine, now: Now) {
         let mut state = self.local_end.lock();
         let client = (self.peer, state.mark.unwrap_or_default());
         if state.deletion_check == DeletionCheck::Pending
-            && let Some(is_deleted) = self.document.reject_deleted_copy(&self.hub, (engine, now), client)
+            && let Some(is_deleted) = self.hub.reject_deleted_copy(&self.document, (engine, now), client)
         {
             state.deletion_check = if is_deleted { DeletionCheck::Deleted } else { DeletionCheck::Passed };
             self.local_end.wake.notify_one();

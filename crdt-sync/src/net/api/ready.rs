@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::node::Node;
-use crate::host::net::api::host::Host;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
@@ -76,18 +75,11 @@ impl<T: Replicated> Node<T> {
     }
 }
 
-/// # Waiting for readiness
-impl Host {
-    /// Waits until the host is [ready](Host::readiness).
-    ///
-    /// # Errors
-    /// As [`Node::wait_ready`].
-    pub async fn wait_ready(&self, limit: Duration) -> Result<(), ReadyError> {
-        wait(self.hub(), limit, &|| self.readiness()).await
-    }
-}
-
-async fn wait(hub: &Hub, limit: Duration, check: &(dyn Fn() -> Readiness + Sync)) -> Result<(), ReadyError> {
+pub(crate) async fn wait(
+    hub: &Hub,
+    limit: Duration,
+    check: &(dyn Fn() -> Readiness + Sync),
+) -> Result<(), ReadyError> {
     hub.boxed(async {
         let started = env::instant();
         // The handoff of an id follows the first link, which can come long after the start.

@@ -2,13 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use super::node::Node;
-use crate::host::net::api::host::Host;
-use crate::host::net::error::OpenError;
-use crate::host::net::tasks::stock;
-use crate::host::net::tasks::stock::ReclaimReport;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
@@ -99,7 +94,7 @@ impl<T: Replicated> Node<T> {
     /// The rights move once all other members have completed a stability round.
     /// [`Status::blockers`](crate::status::Status::blockers) lists the members that block the round. The call applies to all
     /// documents until the host stops. In a named document, the rights move while a program has it open.
-    /// [`Host::reclaim`] also loads evicted documents, and waits for the result.
+    /// [`Host::reclaim`](crate::Host::reclaim) also loads evicted documents, and waits for the result.
     ///
     /// [`GoneForGood`] confirms that no other process runs with this name, and that the lost store will never be used
     /// again. A decrement that reached no other node is lost with that store, so its rights can be spent twice.
@@ -112,46 +107,7 @@ impl<T: Replicated> Node<T> {
     }
 }
 
-/// # Retirement and stranded stock
-impl Host {
-    /// Takes over the escrow rights of this host's earlier incarnations: see [`Node::reclaim_rights`].
-    ///
-    /// # Errors
-    /// As [`Node::reclaim_rights`].
-    pub fn reclaim_rights(&self, _: GoneForGood) -> Result<(), NodeError> {
-        reclaim_rights(self.hub())
-    }
-
-    /// Takes over all escrow rights that this host reports as
-    /// [`Reason::RightsStranded`](crate::Reason::RightsStranded), and waits up to `limit` for the result. The rights
-    /// come from its own lost or restored stores, and from former replica hosts that lost theirs. Call it on each host
-    /// that reports stranded rights, once that host is ready.
-    ///
-    /// A document's rights move after all its replica hosts have completed a stability round. A takeover that is
-    /// pending after `limit` continues while the host runs. The call also covers evicted documents if the host knows
-    /// their type: from [`keep_all_as`](crate::HostBuilder::keep_all_as), or because the program has opened them since
-    /// startup.
-    ///
-    /// [`GoneForGood`] confirms that the lost stores will never be used again. If only such a store recorded a
-    /// decrement, its rights can be spent twice.
-    ///
-    /// # Errors
-    /// If this host was shut down, or its store cannot be read.
-    pub async fn reclaim(&self, _: GoneForGood, limit: Duration) -> Result<ReclaimReport, OpenError> {
-        stock::reclaim(self.hub(), limit).await
-    }
-
-    /// Retires a member that has stopped permanently: see [`Node::retire`].
-    ///
-    /// # Errors
-    /// As [`Node::retire`].
-    #[doc(alias("decommission", "removenode"))]
-    pub fn retire(&self, member: &str, _: GoneForGood) -> Result<(), NodeError> {
-        retire(self.hub(), member)
-    }
-}
-
-fn retire(hub: &Arc<Hub>, member: &str) -> Result<(), NodeError> {
+pub(crate) fn retire(hub: &Arc<Hub>, member: &str) -> Result<(), NodeError> {
     let _guard = ReentrancyGuard::enter(&hub.root)?;
     check_member(hub)?;
     hub.root.input(hub, |engine, now| engine.retire(member, now)).map_err(NodeError::Retire)?;
@@ -174,7 +130,7 @@ fn check_member(hub: &Hub) -> Result<(), NodeError> {
     if hub.is_retired() { Err(NodeError::Retired) } else { Ok(()) }
 }
 
-fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {
+pub(crate) fn reclaim_rights(hub: &Hub) -> Result<(), NodeError> {
     hub.check_running()?;
     hub.reclaims_rights.store(true, Ordering::SeqCst);
     for document in hub.loaded() {

@@ -11,6 +11,7 @@ use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::error::NodeError;
 use crate::net::reads::copies::Copies;
 use crate::net::replicated::Replicated;
+use crate::net::seam::{HostLayer, Need};
 
 /// A source of repeated snapshots, from [`Node::snapshots`]. It keeps a copy of the document, so a snapshot costs only the
 /// changes since the previous one.
@@ -74,7 +75,7 @@ impl<T: Replicated> Snapshots<T> {
         loaded.check_not_deleted()?;
         loaded.record_access();
         // A named document gets the writes of peers at once only after it was offered to them.
-        self.node.hub().open_substreams_once(loaded);
+        self.node.hub().request(loaded, Need::Changes);
         Ok(self.copies.lock().latest(self.node.typed()))
     }
 }

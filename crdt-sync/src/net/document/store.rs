@@ -68,7 +68,7 @@ impl StoreHandle {
     }
 
     /// Returns a store in memory for the volatile documents.
-    pub(in crate::net) fn in_memory() -> Arc<Self> {
+    pub(crate) fn in_memory() -> Arc<Self> {
         let store = MemoryStore::default();
         let place = store.place();
         let max_batch_delay = Duration::ZERO;

@@ -5,13 +5,10 @@ use std::sync::Arc;
 
 use super::jobs::Jobs;
 use super::loaded::Loaded;
-use crate::net::env;
+use crate::net::DocumentLayer;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::status::conflicts::{ConflictLog, inspect_batch};
-use crate::proto::document::untyped::{UntypedBytes, UntypedStruct};
 use crate::proto::document::{Follower, Typed};
-use crate::proto::machine::Machine;
-use crate::proto::{Config, ConfigError, Now};
 
 /// A loaded document with its type.
 pub(crate) struct Document<T: Replicated> {
@@ -35,24 +32,8 @@ pub(crate) trait AnyDocument: Any + Send + Sync {
     fn resume_conflicts(&self, parked: Box<dyn Any + Send>);
 }
 
-/// The registry's entry for a loaded named document.
-pub(crate) struct Entry {
-    pub(crate) loaded: Arc<Loaded>,
-    pub(crate) typed: Arc<dyn AnyDocument>,
-    pub(crate) make: DocumentFactory,
-    /// Whether the type is not known.
-    pub(crate) is_untyped: bool,
-}
-
-/// Calls back with whether a document has a value, under its engine's lock. Does nothing for a document of another
-/// type.
-pub(crate) type ValueCheck = Box<dyn Fn(&dyn AnyDocument, &mut dyn FnMut(bool)) + Send + Sync>;
-
-/// Creates an empty named document of one type.
-pub(crate) type DocumentFactory = fn(&str, Config, Now) -> Result<Entry, ConfigError>;
-
 impl<T: Replicated> Document<T> {
-    pub(in crate::net) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
+    pub(crate) fn new(loaded: Arc<Loaded>, engine: Arc<SharedMachine<Typed<T>>>) -> Arc<Self> {
         let conflict_log = ConflictLog::new(TypeId::of::<T>());
         Arc::new(Self { loaded, engine, conflict_log, jobs: Jobs::default() })
     }
@@ -72,7 +53,7 @@ impl<T: Replicated> AnyDocument for Document<T> {
             &self.conflict_log,
         );
         if self.loaded.conflicts.counts() != before {
-            self.loaded.wake_trigger.fire();
+            self.loaded.named.touch();
         }
         has_more
     }
@@ -85,27 +66,4 @@ impl<T: Replicated> AnyDocument for Document<T> {
         self.conflict_log.resume(parked);
         self.loaded.conflicts.wake();
     }
-}
-
-pub(crate) fn make<T: Replicated>(name: &str, config: Config, now: Now) -> Result<Entry, ConfigError> {
-    let is_opaque = TypeId::of::<T>() == TypeId::of::<UntypedBytes>();
-    let is_untyped = is_opaque || TypeId::of::<T>() == TypeId::of::<UntypedStruct>();
-    let engine =
-        Arc::new(SharedMachine::new(Machine::<Typed<T>>::named(config, env::random(), now, is_opaque)?));
-    let loaded = Arc::new(Loaded::new(name, T::IS_STRUCT, engine.clone()));
-    Ok(Entry { typed: Document::new(loaded.clone(), engine), loaded, make: make::<T>, is_untyped })
-}
-
-pub(crate) fn value_check<T: Replicated>(has_value: fn(&T) -> bool) -> ValueCheck {
-    Box::new(move |document, callback| {
-        if let Some(document) = (document as &dyn Any).downcast_ref::<Document<T>>() {
-            let engine = document.loaded.read_lock(&document.engine);
-            callback(has_value(engine.doc()));
-        }
-    })
-}
-
-/// Returns the factory for an untyped document.
-pub(crate) fn make_untyped(is_struct: bool) -> DocumentFactory {
-    if is_struct { make::<UntypedStruct> } else { make::<UntypedBytes> }
 }

@@ -10,9 +10,13 @@ use std::net::SocketAddr;
 use super::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
+use crate::net::seam::HostLayer;
 use crate::proto::MemberState;
 use crate::proto::machine::Machine;
+use crate::proto::readiness::dials::DialStatus;
 use crate::proto::readiness::join::Unanswered;
+use crate::proto::readiness::state::Standing;
+use crate::proto::readiness::status_note::JoinBlocker;
 
 /// A configured address that a join waits for.
 pub(in crate::net) struct AwaitedAddress {
@@ -27,10 +31,33 @@ pub(in crate::net) struct AwaitedAddress {
 impl Hub {
     /// Returns whether the member has never been ready with its store, and lacks the data of a complete member.
     pub(crate) fn needs_responses(&self) -> bool {
-        let completeness = self.placement.completeness.read();
-        let (lacks_donor, is_new) = (completeness.lacks_donor(), completeness.bootstrap.is_new());
-        drop(completeness);
-        lacks_donor && (is_new || self.placement.join.lock().is_new())
+        let Standing { lacks_donor, is_new, .. } = self.standing();
+        lacks_donor && (is_new || self.join.lock().is_new())
+    }
+
+    /// Returns the progress of the dials to the configured peers.
+    pub(crate) fn dial_status(&self) -> DialStatus {
+        let unanswered = self.unanswered();
+        let join = self.join.lock();
+        let (awaits_root, root_blocker) = (join.is_waiting(), join.blocker());
+        drop(join);
+        let dial_blocker =
+            if unanswered == Unanswered::Dialled { JoinBlocker::Address } else { JoinBlocker::None };
+        let links = self.links();
+        let was_linked =
+            |name: &String| links.peers.known().get(name).is_some_and(|known_peer| known_peer.link_count > 0);
+        let unreached = links.unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
+        DialStatus {
+            unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
+            unlinked: links.unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
+            awaits_addresses: unanswered != Unanswered::None,
+            may_reach_addresses: unanswered != Unanswered::None && self.has_new_unlisted_link(&links),
+            blocker: dial_blocker.max(root_blocker),
+            lists_itself: self.lists_itself(&links),
+            awaits_root,
+            awaits_peers: false,
+            is_rejected: links.is_rejected(),
+        }
     }
 
     /// Summarises the [awaited addresses](Self::awaited_addresses).
@@ -42,7 +69,7 @@ impl Hub {
     pub(in crate::net) fn awaited_addresses(&self) -> Vec<AwaitedAddress> {
         let needs_responses = self.needs_responses();
         // New nodes can be complete among themselves before a DNS name lists a member that rejects them.
-        let is_new_node = self.placement.join.lock().is_new();
+        let is_new_node = self.join.lock().is_new();
         let may_wait = needs_responses || is_new_node && self.links().is_rejected();
         if !may_wait {
             return Vec::new();
@@ -91,7 +118,7 @@ impl Hub {
     }
 
     /// Returns whether the node is the whole cluster: it knows no other member, and lists only itself and retired members.
-    pub(in crate::net) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         let (others, retired) = self.read(|engine| (engine.other_members(), engine.retired()));
         let links = self.links();
         let is_retired = |target| links.peers.last_name_at(target).is_some_and(|name| retired.contains(name));

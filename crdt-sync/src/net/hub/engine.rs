@@ -12,8 +12,7 @@
 //! The effects of two inputs can therefore be performed in either order. None may cancel another one: a timer only moves to an
 //! earlier time, and a needless wake-up does no harm.
 //!
-//! The *root* is the document without a name. Its engine has the member list, and each link is one of its peers. A named document
-//! reaches a peer only while it has a *substream* on the link to that peer.
+//! The *root* is the document without a name. Its engine has the member list, and each link is one of its peers.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,11 +20,13 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::host::proto::multidoc::eviction::OfferScope;
 use crate::net::document::effects::Effects;
 use crate::net::document::effects::Urgency;
+use crate::net::document::loaded::PeerSink;
 use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
+use crate::net::seam::{DocumentLayer, HostLayer};
 use crate::net::status::notice::Notice;
+use crate::proto::PeerError;
 use crate::proto::machine::Machine;
 use crate::proto::{Event, Now, PeerId, WalkRole};
 
@@ -64,7 +65,7 @@ impl Loaded {
         input: impl FnOnce(&mut Machine<D>, Now) -> R,
     ) -> R {
         // Periodic tasks skip a dormant document until its trigger fires, and any input may give them work.
-        self.wake_trigger.fire();
+        self.named.touch();
         // A time from before the wait for the lock could be earlier than that of the previous input.
         let now = hub.now();
         let result = input(&mut engine, now);
@@ -90,7 +91,7 @@ impl Loaded {
         mut guard: WriteLock<'_>,
         output: impl FnOnce(&mut Machine, Now) -> R,
     ) -> R {
-        self.wake_trigger.fire();
+        self.named.touch();
         let engine: &mut Machine = &mut *guard;
         let result = output(engine, hub.now());
 
@@ -108,27 +109,6 @@ impl Loaded {
         // Clear the timer first. `set_timer` keeps an earlier time, so the expired one would hide the next timeout.
         self.timer.send_replace(None);
         self.input(hub, |engine, now| engine.handle_timeout(now));
-    }
-
-    /// Accepts writes again, if the document was shut down.
-    pub(crate) fn reopen(&self, hub: &Hub) {
-        let was_closed = self.is_closed.swap(false, Ordering::AcqRel);
-        if was_closed {
-            self.is_shut_down.send_replace(false);
-            self.input(hub, |engine, now| engine.cancel_leave(now));
-        }
-    }
-
-    /// Makes a *draft* an ordinary document. A draft is an empty document that neither the store nor the peers know of.
-    pub(crate) fn promote_draft(&self, hub: &Hub) {
-        if !self.is_draft.load(Ordering::Acquire) {
-            return;
-        }
-        // The registry decides under its lock, because another thread may promote or delete the draft concurrently.
-        if hub.documents.promote_draft(&hub.key_of(&self.name), self) {
-            hub.dirty.add(self, Urgency::Deferrable);
-            hub.open_substreams(&self.name);
-        }
     }
 
     /// Publishes the events of an input, and returns the actions that the engine requests. The engine is still locked.
@@ -157,57 +137,31 @@ impl Loaded {
 
     /// Performs the requested actions. The engine's lock must be released.
     fn perform(&self, hub: &Hub, effects: &Effects) {
-        for (peer, error) in &effects.rejected_peers {
-            // A *sink* is the sending side of a peer. Unlock the sink table before the rejection, which takes other
-            // locks.
-            let sink = self.sinks().get(peer).cloned();
-            if let Some(sink) = sink {
-                hub.reject_peer(self, &*sink, error);
-            }
-        }
         self.set_timer(hub, effects.timeout);
-
-        if effects.is_changed {
-            // A host can list only the documents that have a value, and the change may have added or removed it.
-            hub.documents.check_value(|| hub.key_of(&self.name));
-            self.promote_draft(hub);
+        // A round for expired keys will skip the members that stay absent, so each other one needs a link.
+        if !effects.absent_members.is_empty() && hub.few_links {
+            let unreachable = hub.read(Machine::unreachable_members);
+            let reachable = effects.absent_members.iter().filter(|name| !unreachable.contains(name));
+            request_links(hub, &Vec::from_iter(reachable.cloned()));
         }
-        // Drafts are not stored. A draft's first change has promoted it just above, so that change is stored.
-        if let Some(urgency) = effects.store_request
-            && !self.is_draft.load(Ordering::Acquire)
-        {
-            hub.dirty.add(self, urgency);
+        if self.is_root() {
+            self.each_rejection(effects, |sink, error| hub.reject_peer(sink, error));
+        } else {
+            hub.perform(self, effects);
         }
-
-        self.open_substreams(hub, effects);
         self.wake_senders(&effects.ready_peers);
         // Any input can be the one that a caller of `durable` or `replicated` waits for.
         self.notify_progress();
     }
 
-    /// Opens substreams, if the engine needs peers that it does not have.
-    fn open_substreams(&self, hub: &Hub, effects: &Effects) {
-        // A stability round needs all members, so substreams help only if every missing member has a link.
-        let lacks_members = !effects.missing_members.is_empty() && !self.is_root();
-        let can_reach_members = lacks_members && hub.are_linked(&effects.missing_members);
-        if lacks_members && !can_reach_members && hub.few_links {
-            request_links(hub, &effects.missing_members);
-        }
-        // A round for expired keys will skip the members that stay absent, so each other one needs its substream.
-        let may_skip_members = !effects.absent_members.is_empty();
-        if may_skip_members && hub.few_links {
-            let unreachable = hub.read(Machine::unreachable_members);
-            let reachable = effects.absent_members.iter().filter(|name| !unreachable.contains(name));
-            request_links(hub, &Vec::from_iter(reachable.cloned()));
-        }
-
-        // `needs_offer` is set while a peer that has the document may lack a substream. The first change opens the
-        // missing substreams, and later changes reuse them. Closing a substream sets the flag again.
-        let must_offer = effects.is_changed && self.needs_offer.swap(false, Ordering::SeqCst);
-        match OfferScope::new(must_offer, can_reach_members || may_skip_members, effects.lacks_peers) {
-            OfferScope::Nobody => {}
-            OfferScope::Holders => hub.open_substreams_for_change(&self.name),
-            OfferScope::Everybody => hub.open_substreams(&self.name),
+    /// Calls `reject` with the *sink* of each rejected peer, which is its sending side.
+    pub(crate) fn each_rejection(&self, effects: &Effects, reject: impl Fn(&dyn PeerSink, &PeerError)) {
+        for (peer, error) in &effects.rejected_peers {
+            // Unlock the sink table before the rejection, which takes other locks.
+            let sink = self.sinks().get(peer).cloned();
+            if let Some(sink) = sink {
+                reject(&*sink, error);
+            }
         }
     }
 
@@ -279,7 +233,7 @@ impl Loaded {
 }
 
 /// Requests temporary links to these members, on a host that normally connects only to its neighbours.
-fn request_links(hub: &Hub, missing_members: &[String]) {
+pub(crate) fn request_links(hub: &Hub, missing_members: &[String]) {
     // The stability round cannot finish while one of them is unreachable, so dialling the others would be wasted.
     let any_unreachable =
         hub.read(Machine::unreachable_members).iter().any(|name| missing_members.contains(name));

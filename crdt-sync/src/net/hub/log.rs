@@ -73,41 +73,6 @@ impl Hub {
         }
     }
 
-    pub(super) fn log_document_error(
-        &self,
-        document: &str,
-        peer: &str,
-        address: SocketAddr,
-        error: &LinkError,
-    ) {
-        // One wrong type can affect thousands of documents. The readiness warning `not_received` lists them.
-        match self.warnings.admit(Warning::DocumentRejected, (peer, error.to_string())) {
-            Some(count) => tracing::warn!(
-                %document,
-                %peer,
-                %address,
-                %error,
-                count,
-                hint = "this document does not replicate with this peer; other documents do",
-                "document refused"
-            ),
-            None => tracing::debug!(%document, %peer, %address, %error, "document refused"),
-        }
-    }
-
-    pub(crate) fn log_not_loaded(&self, document: &str, error: &dyn Display) {
-        if let Some(count) = self.warnings.admit(Warning::DocumentNotLoaded, document) {
-            tracing::error!(
-                node = %self.name,
-                document,
-                %error,
-                count,
-                hint = "if the store is corrupt, stop the host and restore a backup",
-                "document not loaded"
-            );
-        }
-    }
-
     pub(crate) fn log_id_not_stored(&self, document: &str, error: &dyn Display) {
         if let Some(count) = self.warnings.admit(Warning::IdNotStored, ()) {
             tracing::warn!(

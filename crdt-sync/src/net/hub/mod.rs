@@ -1,4 +1,4 @@
-//! The shared state of a host: its connections, its documents, and the signals for waiting tasks.
+//! The shared state of a node: its connections, its document, and the signals for waiting tasks.
 //!
 //! - `log`: logs the events of engines, and the errors of links
 //! - `engine`: calls an engine, and performs the actions that it requests
@@ -7,19 +7,18 @@
 //! - `store_task`: lets an abort cancel the store's task
 
 mod awaited;
-mod engine;
+pub(crate) mod engine;
 mod log;
 mod peers;
 mod store_task;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -31,10 +30,12 @@ use super::document::presence::Presences;
 use super::document::store::StoreHandle;
 use super::env;
 use super::error::NodeError;
+use super::layer;
 use super::link::connection::Link;
 use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
 use super::runtime::NodeRuntime;
+use super::seam::HostLayer;
 use super::status::clock::ClockWatch;
 use super::status::inbound::Inbound;
 use super::status::notice::Notice;
@@ -46,24 +47,18 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
-use crate::host::net::document::access::{Access, AccessRule};
-use crate::host::net::document::dirty::DirtySet;
-use crate::host::net::document::placed::PlacementState;
-use crate::host::net::document::registry::Documents;
-use crate::host::net::document::tombstones::SharedTombstones;
-use crate::host::net::link::calls::IncomingCall;
-use crate::host::proto::multidoc::backlog::Backlog;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::node_task::node_task;
 use crate::proto::PeerError;
 use crate::proto::activity::Flow;
 use crate::proto::machine::Machine;
+use crate::proto::readiness::join::Join;
 use crate::proto::{Now, PeerId};
 
 /// The maximum number of events by which a subscriber may lag. The first subscription preallocates the whole buffer.
 const MAX_SUBSCRIBER_EVENTS: usize = 1 << 20;
 
-/// The state that all tasks of one host share. It does not depend on the types of the documents.
+/// The state that all tasks of one node share. It does not depend on the types of the documents.
 ///
 /// The table of links has its own lock. No task holds a lock across an await, or this one together with that of
 /// an engine. The locks inside `trust` are held only to copy or replace a value.
@@ -90,29 +85,17 @@ pub(crate) struct Hub {
     pub(crate) root: Arc<Loaded>,
     /// Whether the application uses the root document.
     pub(crate) has_root: bool,
-    /// The documents with a name.
-    pub(crate) documents: Documents,
-    /// Wakes the task that looks for idle documents.
-    pub(crate) documents_changed: Notify,
-    pub(crate) dirty: DirtySet,
     pub(super) presences: Presences,
-    pub(crate) tombstones: SharedTombstones,
+    /// The state of the layer for named documents.
+    pub(crate) host: layer::State,
+    /// The progress of the root document's initial sync. No other lock is taken under this one.
+    pub(crate) join: Mutex<Join>,
+    /// Wakes the task that reviews the readiness.
+    pub(crate) needs_review: Notify,
     pub(crate) store_handle: Arc<StoreHandle>,
     pub(super) store_task: Arc<StoreTask>,
-    /// The in-memory store for evicted volatile documents.
-    pub(crate) volatile_store: Arc<StoreHandle>,
-    /// Whether the host also keeps documents that it never opened.
-    pub(crate) keeps_all: bool,
-    /// Whether the node is configured to evict unreachable members.
-    pub(crate) evicts_members: bool,
     /// Whether the node links to its neighbours only.
     pub(crate) few_links: bool,
-    access: Option<AccessRule>,
-    pub(crate) placement: PlacementState,
-    /// Each running creation holds this lock for reading. A new link waits for them, because its peer can be their next owner.
-    pub(crate) creations: tokio::sync::RwLock<()>,
-    /// Passes the calls of other hosts to the program.
-    pub(crate) incoming_calls: Mutex<Option<mpsc::Sender<IncomingCall>>>,
     /// Whether a peer has rejected this node as retired.
     pub(super) rejected_as_retired: AtomicBool,
     /// Whether an operator has confirmed that all earlier incarnations of this node have stopped.
@@ -120,8 +103,6 @@ pub(crate) struct Hub {
     pub(crate) is_stop_announced: AtomicBool,
     pub(super) had_validated_clients: AtomicBool,
     links: Mutex<Links>,
-    /// The backlogs of disconnected peers, by name.
-    pub(crate) offline_backlogs: Mutex<BTreeMap<String, Backlog>>,
     pub(crate) started: Instant,
     next_peer: AtomicU64,
     stopping: AtomicBool,
@@ -135,7 +116,7 @@ pub(crate) struct Hub {
     retry_now: watch::Sender<()>,
 }
 
-/// The parts of a host that its builder makes. The fields are those of [`Hub`].
+/// The parts of a node that its builder makes. The fields are those of [`Hub`].
 pub(super) struct Parts {
     pub(super) name: String,
     /// The root document's engine.
@@ -148,23 +129,19 @@ pub(super) struct Parts {
     pub(super) endpoint: quinn::Endpoint,
     pub(super) trust: Trust,
     pub(super) store_handle: Arc<StoreHandle>,
-    pub(super) tombstones: SharedTombstones,
-    pub(super) keeps_all: bool,
-    pub(super) access: Option<AccessRule>,
+    pub(super) host: layer::State,
 }
 
 impl Hub {
     pub(super) fn new(parts: Parts) -> Self {
         let Parts { name, engine, has_root, net, allowed, endpoint, trust, .. } = parts;
-        let Parts { runtime, store_handle, tombstones, keeps_all, access, .. } = parts;
+        let Parts { runtime, store_handle, host, .. } = parts;
         let root_engine = engine.read();
         let config = Machine::config(&*root_engine).clone();
         drop(root_engine);
         let root = Arc::new(Loaded::new("", false, engine));
         root.waits.blocks_in_place.store(net.block_in_place, Ordering::Relaxed);
         let few_links = config.few_links;
-        // Members that both use a document may have no link to each other.
-        let keeps_all = keeps_all || few_links && store_handle.supports_named;
         let start_time = Now { mono: Duration::ZERO, wall_ms: env::wall_ms_of(&name) };
         Self {
             name,
@@ -184,27 +161,18 @@ impl Hub {
             runtime,
             max_frame: config.max_frame,
             root,
-            documents: Documents::default(),
-            documents_changed: Notify::new(),
-            dirty: DirtySet::default(),
             presences: Presences::default(),
-            tombstones,
+            host,
+            join: Mutex::default(),
+            needs_review: Notify::new(),
             store_handle,
-            volatile_store: StoreHandle::in_memory(),
             has_root,
-            keeps_all,
-            evicts_members: config.evict_after.is_some(),
             few_links,
-            access,
-            placement: PlacementState::default(),
-            creations: tokio::sync::RwLock::default(),
-            incoming_calls: Mutex::default(),
             rejected_as_retired: AtomicBool::new(false),
             reclaims_rights: AtomicBool::new(false),
             had_validated_clients: AtomicBool::new(false),
             is_stop_announced: AtomicBool::new(false),
             links: Mutex::default(),
-            offline_backlogs: Mutex::default(),
             started: env::instant(),
             next_peer: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
@@ -258,17 +226,6 @@ impl Hub {
         self.links.lock()
     }
 
-    /// Returns whether this host has a link to each of these members.
-    pub(super) fn are_linked(&self, names: &[String]) -> bool {
-        let links = self.links();
-        names.iter().all(|name| links.live.contains_key(name))
-    }
-
-    /// Returns whether the loaded documents exceed the memory budget.
-    pub(crate) fn is_full(&self) -> bool {
-        self.documents.bytes() > self.net.awake_bytes
-    }
-
     /// Closes a link after a protocol violation by its peer, unless it is already closed.
     pub(crate) fn reject_link(&self, link: &Link, error: LinkError) {
         let (close, error) = match error {
@@ -304,9 +261,8 @@ impl Hub {
 
     /// Closes all links whose peers are no longer acceptable.
     pub(super) fn recheck_all(&self) {
-        let links: Vec<_> = self.links().live.values().cloned().collect();
         // A link that is established after this snapshot is rechecked when it is registered.
-        for link in links {
+        for link in self.live_links() {
             let _ = self.recheck(&link);
         }
     }
@@ -329,39 +285,25 @@ impl Hub {
             self.root.input(self, |engine, now| engine.escrow_mut().rejected_as_duplicate(name, now));
         }
         if matches!(&error, LinkError::OutdatedStore { name } if *name == self.name) {
-            self.mark_store_rejected();
+            self.store_rejected();
         }
         if error.needs_attention() {
             self.notify(&Notice::Refused { name: name.to_owned(), address, error });
         }
     }
 
-    /// Records that a document cannot be replicated with a peer. The link and its other documents are unaffected.
-    pub(crate) fn report_document_error(
-        &self,
-        document: &Loaded,
-        (name, address): (String, SocketAddr),
-        error: LinkError,
-    ) {
-        self.log_document_error(&document.name, &name, address, &error);
-        document.rejections.lock().insert(name.clone(), (error.clone(), env::instant()));
-        document.notify(Notice::Refused { name, address, error });
-    }
-
-    /// Stops replicating a document with a peer that its engine has rejected.
-    pub(crate) fn reject_peer(&self, document: &Loaded, sink: &dyn PeerSink, error: &PeerError) {
-        if !document.is_root() && matches!(error, PeerError::Undecodable { .. }) {
-            self.documents.record_type_mismatch(self.key_of(&document.name));
-        }
-        let Some((name, address)) = sink.reject(error) else { return };
-        let error = LinkError::Protocol(error.clone());
-        if !document.is_root() {
-            return self.report_document_error(document, (name, address), error);
-        }
+    /// Closes the link of a peer that the root's engine has rejected.
+    fn reject_peer(&self, sink: &dyn PeerSink, error: &PeerError) {
+        let Some((name, _)) = sink.reject(error) else { return };
         let link = self.links().live.get(&name).cloned();
         if let Some(link) = link.filter(|link| std::ptr::addr_eq(Arc::as_ptr(link), sink)) {
-            self.reject_link(&link, error);
+            self.reject_link(&link, LinkError::Protocol(error.clone()));
         }
+    }
+
+    /// Returns the store of a document.
+    pub(crate) fn store_of(&self, name: &str) -> &Arc<StoreHandle> {
+        self.other_store(name).unwrap_or(&self.store_handle)
     }
 
     /// Returns a receiver that sees every change of the table of links from now on.
@@ -371,7 +313,7 @@ impl Hub {
 
     pub(super) fn links_changed(&self) {
         self.link_changes.send_modify(|count| *count = count.wrapping_add(1));
-        self.placement.needs_review.notify_one();
+        self.needs_review.notify_one();
     }
 
     /// Returns a receiver for future requests to redial immediately.
@@ -385,50 +327,20 @@ impl Hub {
         self.links_changed();
     }
 
-    /// Returns a peer's permission for a named document. Only the document's replica hosts have access.
-    pub(crate) fn access(&self, peer: &str, document: &str) -> Access {
-        if self.placement.holds(peer, document) {
-            self.apply_access_rule(peer, document)
-        } else {
-            Access::None
-        }
-    }
-
-    /// Returns a peer's permission in a substream. A former replica host retains access for its handoff.
-    pub(crate) fn substream_access(&self, link: &Link, document: &str) -> Access {
-        if self.allows_substream(link, document) {
-            self.apply_access_rule(&link.name, document)
-        } else {
-            Access::None
-        }
-    }
-
-    pub(crate) fn apply_access_rule(&self, peer: &str, document: &str) -> Access {
-        self.access.as_ref().map_or(Access::Write, |rule| rule(peer, document))
-    }
-
-    /// Returns whether a peer may delete a document. An access rule needs the name, so it denies the deletion of an
-    /// unknown name.
-    pub(crate) fn may_delete(&self, peer: &str, document: Option<&str>) -> bool {
-        document
-            .map_or(self.access.is_none(), |document| self.apply_access_rule(peer, document) == Access::Write)
-    }
-
-    pub(crate) fn may_see(&self, peer: &str, document: &str) -> bool {
-        self.access(peer, document) != Access::None
-    }
-
     /// Returns all documents in memory.
     pub(crate) fn loaded(&self) -> Vec<DocumentGuard> {
-        std::iter::once(DocumentGuard::new(self.root.clone())).chain(self.documents.loaded()).collect()
+        std::iter::once(DocumentGuard::new(self.root.clone())).chain(self.named_documents()).collect()
     }
 
     /// Calls `each` with every link, without the lock on their table.
     pub(crate) fn each_link(&self, mut each: impl FnMut(&Arc<Link>)) {
-        let links: Vec<_> = self.links().live.values().cloned().collect();
-        for link in &links {
+        for link in &self.live_links() {
             each(link);
         }
+    }
+
+    pub(crate) fn live_links(&self) -> Vec<Arc<Link>> {
+        self.links().live.values().cloned().collect()
     }
 
     /// Sends a notice to the subscribers of all documents.

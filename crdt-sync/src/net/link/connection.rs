@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quinn::Connection;
+use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::host::net::link::open_calls::Calls;
-use crate::host::net::link::substreams::Substreams;
 use crate::net::document::loaded::PeerSink;
 use crate::net::env;
+use crate::net::layer;
 use crate::net::status::report::{LinkStatus, Traffic};
 use crate::net::tls::validity::Validity;
 use crate::net::transport::link_error::Close;
@@ -53,9 +52,10 @@ pub(crate) struct Link {
     pub(crate) frames_received: AtomicU64,
     /// Bytes that the stream has not accepted yet.
     pub(in crate::net) queued_bytes: AtomicUsize,
-    /// The substreams for named documents.
-    pub(crate) substreams: Arc<Substreams>,
-    pub(crate) calls: Calls,
+    /// The same for the second stream.
+    pub(crate) named_queued_bytes: AtomicUsize,
+    /// The state of the second stream, which carries named documents.
+    pub(crate) named: layer::LinkState,
     pub(crate) activity: Arc<Activity>,
     /// The validity period of the peer's certificate chain.
     pub(in crate::net) validity: Option<Validity>,
@@ -92,15 +92,13 @@ impl Link {
         (peer, name): (PeerId, String),
         incarnation: [u8; 16],
         connection: Connection,
-        (keeps_all, max_frame): (bool, usize),
+        (activity, named): (Arc<Activity>, layer::LinkState),
     ) -> Arc<Self> {
         let dialled = connection.side().is_client();
-        let substreams = Substreams::new(&name, &connection, keeps_all, max_frame);
-        let activity = substreams.mux().activity.clone();
         Arc::new(Self {
             peer,
-            substreams,
-            calls: Calls::default(),
+            named,
+            named_queued_bytes: AtomicUsize::new(0),
             activity,
             name,
             incarnation,
@@ -122,6 +120,11 @@ impl Link {
     /// Returns the address of the peer.
     pub(crate) fn address(&self) -> SocketAddr {
         canonical(self.connection.remote_address())
+    }
+
+    /// Opens the second stream. The dialling side begins it.
+    pub(crate) async fn second_stream(&self) -> Option<(SendStream, RecvStream)> {
+        if self.dialled { self.connection.open_bi().await } else { self.connection.accept_bi().await }.ok()
     }
 
     /// Records that the root engine has accepted the peer's hello.
@@ -200,7 +203,7 @@ impl Link {
             round_trip: self.connection.rtt(),
             since_heard: self.last_received().elapsed(),
             waiting_bytes: self.queued_bytes.load(Ordering::Relaxed)
-                + self.substreams.queued_bytes.load(Ordering::Relaxed),
+                + self.named_queued_bytes.load(Ordering::Relaxed),
             waiting_datagram_bytes: DATAGRAM_BUFFER
                 .saturating_sub(self.connection.datagram_send_buffer_space()),
             traffic: self.traffic(),

@@ -1,4 +1,4 @@
-//! One connection with its substreams, and the tables of all peers. Nothing here starts a task.
+//! One connection, and the tables of all peers. Nothing here starts a task.
 //!
 //! - `outage`: the failed dials to one address
 //! - `peer_table`: addresses to dial, and former peers

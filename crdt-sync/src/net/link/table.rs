@@ -84,6 +84,11 @@ impl Links {
         target.expected.is_none() && self.live.values().any(|link| Some(link.address()) == target.address)
     }
 
+    /// Returns the targets without a link, except this node itself.
+    pub(crate) fn unlinked(&self) -> impl Iterator<Item = &DialTarget> {
+        self.peers.targets().filter(|target| target.phase != DialPhase::Local && !self.is_connected(target))
+    }
+
     /// Returns whether a peer runs at any configured address, and one side rejects the other.
     pub(crate) fn is_rejected(&self) -> bool {
         self.peers.numbered().any(|(_, target)| self.is_rejected_at(target))

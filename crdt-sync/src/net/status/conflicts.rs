@@ -123,7 +123,7 @@ impl ConflictWatch {
     }
 
     /// Returns whether the counts are stale, because an inspection or a scan is pending.
-    pub(in crate::net) fn has_pending(&self) -> bool {
+    pub(crate) fn has_pending(&self) -> bool {
         let state = self.state();
         state.needs_search || !state.pending.is_empty()
     }

@@ -7,7 +7,7 @@ const MAX_SHOWN: usize = 8;
 
 /// Explains why waiting alone may not end a join. Displays as a suffix for the text of that reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::net) struct JoinObstacles {
+pub(crate) struct JoinObstacles {
     /// The configured addresses at which one side rejects the other.
     pub(in crate::net) rejecting: Vec<String>,
     /// The other configured addresses that the node waits for.
@@ -15,11 +15,11 @@ pub(in crate::net) struct JoinObstacles {
     /// The unreachable members without which no linked member is complete, such as the former members of a backup.
     pub(in crate::net) absent: Vec<String>,
     /// The linked members that wait for an address or for data themselves.
-    pub(in crate::net) held_back: Vec<String>,
+    pub(crate) held_back: Vec<String>,
     /// The unreachable members that may have the announced data.
-    pub(in crate::net) members: Vec<String>,
+    pub(crate) members: Vec<String>,
     /// Whether the node must join, but has neither a link nor another address.
-    pub(in crate::net) lacks_peers: bool,
+    pub(crate) lacks_peers: bool,
 }
 
 impl fmt::Display for JoinObstacles {

@@ -14,8 +14,8 @@
 pub(super) mod clock;
 pub(crate) mod conflicts;
 pub(super) mod inbound;
-pub(super) mod join_obstacles;
-pub(super) mod notice;
+pub(crate) mod join_obstacles;
+pub(crate) mod notice;
 pub(crate) mod readiness;
 pub(crate) mod report;
 pub(crate) mod store_health;

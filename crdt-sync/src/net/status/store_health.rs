@@ -79,7 +79,7 @@ impl StoreHealth {
         })
     }
 
-    pub(in crate::net) fn has_lost_data(&self) -> bool {
+    pub(crate) fn has_lost_data(&self) -> bool {
         *self.has_lost_data.borrow()
     }
 

@@ -8,21 +8,21 @@ use crate::proto::{Counters, LimitUse, PeerState, PeerStatus, Status};
 /// The document metrics that do not depend on a connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Totals {
-    pub(in crate::net) counters: Counters,
+    pub(crate) counters: Counters,
     pub(crate) conflicts: ConflictCounts,
     pub(crate) updates: u64,
     pub(crate) unreadable: usize,
-    pub(in crate::net) expired: usize,
+    pub(crate) expired: usize,
     /// The highest use of each limit.
-    pub(in crate::net) limits: Vec<LimitUse>,
-    pub(in crate::net) store_cloned: bool,
+    pub(crate) limits: Vec<LimitUse>,
+    pub(crate) store_cloned: bool,
     pub(crate) stranded_rights: u128,
     /// For each kind of warning about the content of a document, the last one.
     pub(crate) warnings: Vec<Reason>,
 }
 
 /// Returns the warnings about the content of a document.
-pub(in crate::net) fn warnings_of(name: &str, engine: &Machine) -> Vec<Reason> {
+pub(crate) fn warnings_of(name: &str, engine: &Machine) -> Vec<Reason> {
     let document = || name.to_owned();
     // Readiness fills in the number of entries, which is a sum over all documents.
     let unreadable = engine.first_unreadable().map(|first| Reason::Unreadable {
@@ -43,7 +43,7 @@ pub(in crate::net) fn warnings_of(name: &str, engine: &Machine) -> Vec<Reason> {
 }
 
 impl Totals {
-    pub(in crate::net) fn of(status: &Status, conflicts: ConflictCounts) -> Self {
+    pub(crate) fn of(status: &Status, conflicts: ConflictCounts) -> Self {
         let Status { counters, updates, unreadable, expired, store_cloned, .. } = *status;
         Self {
             counters,
@@ -82,7 +82,7 @@ impl Totals {
     }
 
     /// Writes the sums into a status. `unstored` is the number of updates that the store lacks.
-    pub(in crate::net) fn fill(&self, status: &mut Status, unstored: u64) {
+    pub(crate) fn fill(&self, status: &mut Status, unstored: u64) {
         status.counters = self.counters;
         status.updates = self.updates;
         status.unreadable = self.unreadable;
@@ -126,7 +126,7 @@ impl IdleStats {
     }
 
     /// The equivalent of [`add_loaded`] for idle documents.
-    pub(in crate::net) fn add_to(&self, sum: &mut Status) {
+    pub(crate) fn add_to(&self, sum: &mut Status) {
         sum.replicas = sum.replicas.max(self.replicas);
         sum.log_len += self.log_len;
         sum.log_bytes += self.log_bytes;
@@ -134,7 +134,7 @@ impl IdleStats {
 }
 
 /// Adds the metrics of a document that exist only while it is loaded.
-pub(in crate::net) fn add_loaded(sum: &mut Status, document: Status) {
+pub(crate) fn add_loaded(sum: &mut Status, document: Status) {
     sum.replicas = sum.replicas.max(document.replicas);
     sum.log_len += document.log_len;
     sum.log_bytes += document.log_bytes;

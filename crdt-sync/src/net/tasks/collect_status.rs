@@ -10,38 +10,31 @@ use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
 use crate::net::link::peer_table::{DialPhase, DialTarget, Failure, PeerHistory};
 use crate::net::link::table::Links;
+use crate::net::seam::HostLayer;
 use crate::net::status::conflicts::ConflictCounts;
 use crate::net::status::report::{Connections, DocumentCounts, KnownPeer, LinkState, NodeStatus};
-use crate::net::status::totals::{Totals, add_loaded};
 use crate::proto::machine::Machine;
-use crate::proto::{AbsentPeer, Member, PeerId, Status};
-
-/// How long a status waits for the lock of one named document.
-const LOCK_WAIT: Duration = Duration::from_millis(10);
+use crate::proto::{Member, PeerId, Status};
 
 /// Returns the status of the node, with the given status of a document.
-pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: ConflictCounts) -> NodeStatus {
+pub(in crate::net) fn collect_status(
+    hub: &Hub,
+    document: &Loaded,
+    engine: Status,
+    conflicts: ConflictCounts,
+) -> NodeStatus {
     let revoked = hub.trust.revoked();
     let members = hub.read(Machine::members);
-    let lags = hub.lags();
-    let documents = count_documents(hub);
-    let state = hub.keeps_all.then(|| hub.placement.completeness.read().bootstrap.state());
     let links = hub.links();
-    let mut peers = links.peers(&revoked, &engine);
-    for member in members.iter().filter(|member| lags.contains_key(&member.name)) {
-        links.add_stored_member(&mut peers, member, &engine, revoked.contains(&member.name));
-    }
-    for peer in &mut peers {
-        peer.lag_documents = peer.name.as_ref().and_then(|name| lags.get(name)).map(|lag| lag.documents);
-    }
+    let peers = links.peers(&revoked, &engine);
     let mut traffic = links.closed_traffic;
     for link in links.live.values() {
         traffic += link.traffic();
     }
     traffic.bytes_sent = links.socket.bytes_sent.load(Ordering::Relaxed);
-    NodeStatus {
+    let mut status = NodeStatus {
         name: hub.name.clone(),
-        state,
+        state: None,
         health: hub.store_health.health(),
         address: hub.address(),
         links: links.live.values().map(|link| link.status()).collect(),
@@ -53,22 +46,11 @@ pub(in crate::net) fn collect_status(hub: &Hub, engine: Status, conflicts: Confl
         certificate_ends: hub.validity().map(|validity| validity.until),
         conflicts,
         inbound: hub.inbound.status(),
-        documents,
+        documents: DocumentCounts::default(),
         engine,
-    }
-}
-
-/// Reports each rejection of a named document as its peer's last error, unless the link has a more recent one.
-pub(in crate::net) fn with_rejections(mut status: NodeStatus, document: &Loaded) -> NodeStatus {
-    let rejections = document.rejections.lock();
-    for peer in &mut status.peers {
-        if let Some((error, at)) = peer.name.as_ref().and_then(|name| rejections.get(name))
-            && peer.since_error.is_none_or(|since| at.elapsed() <= since)
-        {
-            peer.last_error = Some(error.clone());
-            peer.since_error = Some(at.elapsed());
-        }
-    }
+    };
+    drop(links);
+    hub.describe(&mut status, document);
     status
 }
 
@@ -101,7 +83,7 @@ impl Links {
     }
 
     /// Adds a member that is known only from the store. If an unnamed target has its address, that entry is reused.
-    fn add_stored_member(
+    pub(crate) fn add_stored_member(
         &self,
         peers: &mut Vec<KnownPeer>,
         member: &Member,
@@ -199,70 +181,9 @@ fn lag(
 
 /// Returns the status of a node or host, with the sums over all its documents. It loads none of them.
 pub(crate) fn status(hub: &Hub) -> NodeStatus {
-    if hub.keeps_all {
-        // The state would otherwise be up to a second old.
-        hub.review();
-    }
     let mut engine = hub.read(|engine| engine.status_at(hub.now().mono));
     // A host without a root document keeps the root engine frozen. Do not report that as a freeze.
     engine.frozen &= hub.has_root;
-    let conflicts = add_named(hub, &mut engine).0.conflicts;
-    for (name, lag) in hub.lags() {
-        if let Some(peer) = engine.peers.iter_mut().find(|peer| peer.name == name) {
-            peer.lag_updates = peer.lag_updates.map(|updates| updates + lag.updates);
-            peer.lag = peer.lag.max(lag.age);
-        } else if let Some(peer) = engine.absent.iter_mut().find(|peer| peer.name == name) {
-            peer.lag_updates += lag.updates;
-            peer.lag = peer.lag.max(lag.age);
-        } else if !hub.is_linked(Some(&name), None) {
-            engine.absent.push(AbsentPeer { name, lag_updates: lag.updates, lag_bytes: None, lag: lag.age });
-        }
-    }
-    engine.absent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    collect_status(hub, engine, conflicts)
-}
-
-/// Adds the named documents to the root document's status. Returns the totals over all documents, and the longest time
-/// for which a document has been locked.
-pub(super) fn add_named(hub: &Hub, sum: &mut Status) -> (Totals, Duration) {
-    let (loaded, others) = hub.documents.snapshot();
-    others.add_to(sum);
-    let mut totals = others.totals;
-    totals.add(&Totals::of(sum, hub.root.conflicts.counts()));
-    let mut unstored = unstored_updates(sum);
-    let mut blocked = Duration::ZERO;
-    let now = hub.started.elapsed();
-    for document in loaded {
-        let (document_totals, status) = document.sample_status(LOCK_WAIT, now);
-        totals.add(&document_totals);
-        blocked = blocked.max(document.blocked_for());
-        if let Some(status) = status {
-            unstored += unstored_updates(&status);
-            add_loaded(sum, status);
-        }
-    }
-    if !hub.has_root && !hub.store_handle.is_volatile {
-        sum.durable = Some(0);
-    }
-    totals.fill(sum, unstored);
-    (totals, blocked)
-}
-
-fn unstored_updates(status: &Status) -> u64 {
-    status.durable.map_or(0, |durable| status.updates.saturating_sub(durable))
-}
-
-fn count_documents(hub: &Hub) -> DocumentCounts {
-    let total = hub.documents.len();
-    let evicted = hub.documents.evicted_len();
-    let mut missing = 0;
-    let mut expected = 0;
-    hub.each_link(|link| {
-        let backlog = link.substreams.backlog.lock();
-        if backlog.missing() > missing {
-            missing = backlog.missing();
-            expected = backlog.expected();
-        }
-    });
-    DocumentCounts { total, loaded: total.saturating_sub(evicted), missing, expected }
+    let conflicts = hub.sum_documents(&mut engine, hub.root.conflicts.counts());
+    collect_status(hub, &hub.root, engine, conflicts)
 }

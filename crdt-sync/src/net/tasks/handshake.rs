@@ -17,6 +17,7 @@ use super::stream;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::{Link, PROBE_TIMEOUT};
+use crate::net::seam::HostLayer;
 use crate::net::tls::certs::node_of;
 use crate::net::transport::admission::HandshakePermit;
 use crate::net::transport::link_error::{Close, Disconnect, LinkError};
@@ -183,7 +184,7 @@ impl Drop for RegisteredLink {
         }
         drop(links);
         self.hub.root.detach_for(&self.hub, self.link.peer, cause);
-        self.hub.end_substreams(&self.link);
+        self.hub.link_removed(&self.link);
         self.hub.links_changed();
     }
 }
@@ -267,7 +268,9 @@ async fn decide(
             return Err(Discarded::by_peer(&connection, &hub.name));
         }
     }
-    let link = Link::new((hub.next_peer(), name), incarnation, connection, (hub.keeps_all, hub.max_frame));
+    let activity = Arc::default();
+    let named = hub.new_link(&name, &connection, &activity);
+    let link = Link::new((hub.next_peer(), name), incarnation, connection, (activity, named));
     let _guard = lock_name(hub, &link.name)?;
     let old = hub.links().live.get(&link.name).cloned();
     if let Some(old) = &old
@@ -306,7 +309,7 @@ fn register(hub: &Arc<Hub>, link: Arc<Link>) -> Result<RegisteredLink, Close> {
     }
     let old = links.register(&link);
     drop(links);
-    hub.resume_backlog(&link);
+    hub.link_added(&link);
     let kept = RegisteredLink { hub: hub.clone(), link };
     // Check trust after the connection is in the table. A concurrent change of trust then sees the
     // connection, or this check sees the change.

@@ -8,11 +8,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::readiness;
-use crate::host::proto::multidoc::policy;
-use crate::host::proto::replica_hosts::review;
 use crate::net::env;
 use crate::net::hub::{self, Hub};
 use crate::net::link::outage::PLANNED_RESTART;
+use crate::net::seam::HostLayer;
 use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::warnings::Warning;
@@ -50,12 +49,8 @@ async fn run_checks(hub: &Hub) {
         for _ in 0..CHECK_INTERVAL_SECS {
             sleep(env::until_tick(hub.started)).await;
             // Tick every second, so that short clock steps are detected too.
-            let resumed = review::tick(&mut &*hub);
-            hub.each_link(|link| {
-                policy::tick(&mut hub.link_context(link));
-                policy::renew_comparison(&mut hub.link_context(link), resumed);
-            });
-            hub.store_lags();
+            hub.now();
+            hub.tick();
         }
     }
 }

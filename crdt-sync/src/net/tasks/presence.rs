@@ -20,6 +20,7 @@ use crate::net::document::presence::{CoveredPeers, REFRESH, Record};
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::LinkError;
@@ -121,7 +122,7 @@ async fn read(hub: &Hub, link: &Link, mut stream: RecvStream) -> Result<(), Link
 
 /// Returns whether `record` may be exchanged on `link`. Every member has access to the root document.
 fn may_see(hub: &Hub, link: &Link, record: &Record) -> bool {
-    record.document.is_empty() || hub.may_see(&link.name, &record.document) && hub.holds(&record.document)
+    record.document.is_empty() || hub.shares(&link.name, &record.document)
 }
 
 fn encode(record: &Record) -> Vec<u8> {

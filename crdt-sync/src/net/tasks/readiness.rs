@@ -1,34 +1,28 @@
 //! Runs the health checks behind `Node::readiness`.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::collect_status::add_named;
 use super::join;
-use crate::host::proto::replica_hosts::review::Review;
 use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::Failure;
 use crate::net::link::table::Links;
+use crate::net::seam::{Findings, HostLayer};
 use crate::net::status::join_obstacles::JoinObstacles;
 use crate::net::status::readiness::{Readiness, Reason};
 use crate::net::status::store_health::Health;
 use crate::net::status::totals::warnings_of;
 use crate::proto::Status;
 use crate::proto::machine::Machine;
-use crate::proto::readiness::state::HostState;
 use crate::proto::readiness::status_note::JoinBlocker;
 
 /// The time limit for reading the document during a readiness check.
 const ROOT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long a named document must stay locked to count as stuck. One long edit should not restart the whole host.
-const NAMED_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The remaining validity of a certificate that causes a warning.
 const CERT_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -65,68 +59,57 @@ pub(crate) fn readiness(hub: &Hub) -> Readiness {
     if hub.has_root && status.frozen {
         reasons.push(Reason::Frozen { held: status.held });
     }
-    let (mut totals, blocked) = add_named(hub, &mut status);
+    let Findings { problems, progress, obstacles, mut totals, mut partial, not_received } =
+        hub.check_health(&mut status);
     totals.add_warnings(&warnings);
-    if blocked >= NAMED_LOCK_TIMEOUT {
-        reasons.push(Reason::Busy);
+    if hub.had_validated_clients.load(Ordering::Relaxed) && !hub.standing().is_complete {
+        reasons.push(Reason::GuestsWait);
     }
-    let review = hub.review();
-    let is_joining = is_joining || !hub.has_root && !hub.keeps_all && hub.needs_responses();
-    reasons.extend(check_placement(hub, &review));
-    let started_empty = hub.placement.completeness.read().bootstrap.started_empty();
-    let named = match review.state {
-        HostState::Joining if started_empty || hub.needs_responses() => Some(Reason::Joining),
-        HostState::Joining => Some(Reason::Behind { documents: review.missing }),
-        HostState::CatchingUp => Some(Reason::CatchingUp),
-        _ => (review.missing > 0).then_some(Reason::CatchingUp),
-    };
+    reasons.extend(problems);
     if is_joining {
         reasons.push(Reason::Joining);
-    } else if let Some(reason) = named {
+    } else if let Some(reason) = progress {
         reasons.push(reason);
     } else if status.partial {
         reasons.push(Reason::CatchingUp);
     }
     reasons.extend(document_problems(&status, totals.warnings));
-    reasons.extend(check_partial(hub, is_partial));
-    reasons.extend(check_not_received(hub));
+    partial.extend(is_partial.then(String::new));
+    if !partial.is_empty() {
+        partial.sort_unstable();
+        reasons.push(Reason::Partial { documents: partial });
+    }
+    if !not_received.is_empty() {
+        reasons.push(Reason::NotReceived { documents: not_received });
+    }
     if !unretirable.is_empty() {
         reasons.push(Reason::RetirementBlocked { members: unretirable });
     }
     let mut readiness = Readiness::new(reasons);
     if readiness.reasons.contains(&Reason::Joining) {
-        readiness.join_obstacles = join_obstacles(hub, &review);
+        readiness.join_obstacles = join_obstacles(hub, obstacles);
     }
     readiness
 }
 
-fn join_obstacles(hub: &Hub, review: &Review) -> JoinObstacles {
+/// Returns the addresses that the join waits for, or else the obstacles among the `members`.
+fn join_obstacles(hub: &Hub, members: JoinObstacles) -> JoinObstacles {
+    let mut peers = Vec::new();
+    hub.each_link(|link| peers.extend(hub.peer_trust(link)));
+    let has_complete_peer = peers.iter().any(|theirs| theirs.is_complete);
     let mut obstacles = JoinObstacles::default();
     for awaited in hub.awaited_addresses() {
         if awaited.has_rejected {
             obstacles.rejecting.push(awaited.address);
-        } else if !review.view.has_complete_peer() {
+        } else if !has_complete_peer {
             // Otherwise the transfer from that peer ends the join, whatever the address does.
             obstacles.silent.push(awaited.address);
         }
     }
-    if !obstacles.silent.is_empty() && review.view.has_unblocked_peer() {
+    if !obstacles.silent.is_empty() && peers.iter().any(|theirs| theirs.blocker == JoinBlocker::None) {
         obstacles.absent = hub.read(Machine::unreachable_members);
     }
-    if obstacles != JoinObstacles::default() || review.view.has_complete_peer() {
-        return obstacles;
-    }
-    if hub.needs_responses() {
-        obstacles.held_back = review.view.held_back().cloned().collect();
-        obstacles.lacks_peers =
-            review.view.links().next().is_none() && hub.placement.completeness.read().must_join;
-    }
-    if hub.placement.completeness.read().blocker == JoinBlocker::Data {
-        let unreachable = hub.read(Machine::unreachable_members).into_iter();
-        let completeness = hub.placement.completeness.read();
-        obstacles.members = unreachable.filter(|name| !completeness.has_data_of(name)).collect();
-    }
-    obstacles
+    if obstacles != JoinObstacles::default() || has_complete_peer { obstacles } else { members }
 }
 
 /// The root document's state, read under a single lock.
@@ -221,46 +204,6 @@ fn is_recent(reason: &Reason) -> bool {
         Reason::ClockStepped { ago, .. } | Reason::StampAhead { ago, .. } => *ago < CLOCK_WARNING_TTL,
         _ => true,
     }
-}
-
-fn check_placement(hub: &Hub, review: &Review) -> Vec<Reason> {
-    let mut reasons = Vec::new();
-    let is_complete = hub.placement.completeness.read().is_complete();
-    if hub.had_validated_clients.load(Ordering::Relaxed) && !is_complete {
-        reasons.push(Reason::GuestsWait);
-    }
-    if review.state == HostState::Refused {
-        reasons.push(Reason::StoreRefused);
-    } else if hub.keeps_all && !review.incomplete.is_empty() && !review.awaited.names.is_empty() {
-        let prefixes = review.incomplete.iter().cloned().collect();
-        reasons.push(Reason::AwaitsKeepers { prefixes, silent: review.awaited.clone() });
-    }
-    let peers = if hub.keeps_all { review.view.differing() } else { Vec::new() };
-    if !peers.is_empty() {
-        reasons.push(Reason::PlacementDiffers { peers });
-    }
-    let documents = hub.placement.pending_handoffs.load(Ordering::Relaxed);
-    if documents > 0 {
-        reasons.push(Reason::HandingOver { documents, awaited: hub.placement.awaited_hosts.lock().clone() });
-    }
-    reasons
-}
-
-fn check_partial(hub: &Hub, is_root_partial: bool) -> Option<Reason> {
-    let mut documents = hub.documents.partial_names();
-    if is_root_partial {
-        documents.push(String::new());
-    }
-    documents.sort_unstable();
-    (!documents.is_empty()).then_some(Reason::Partial { documents })
-}
-
-fn check_not_received(hub: &Hub) -> Option<Reason> {
-    let mut keys = BTreeSet::new();
-    hub.each_link(|link| keys.extend(link.substreams.backlog.lock().failed_keys()));
-    let mut documents: Vec<String> = keys.iter().filter_map(|key| hub.documents.name_of(key)).collect();
-    documents.sort_unstable();
-    (!documents.is_empty()).then_some(Reason::NotReceived { documents })
 }
 
 fn document_problems(status: &Status, mut reasons: Vec<Reason>) -> Vec<Reason> {

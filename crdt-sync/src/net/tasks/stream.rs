@@ -20,16 +20,16 @@ use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
 use super::presence;
-use crate::host::net::tasks::named_stream;
-use crate::host::proto::multidoc::output::FRAME_BYTES;
 use crate::net::document::node_task::node_task;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{BATCH, Batch, Sender};
 use crate::net::transport::link_error::{Close, LinkError};
 use crate::proto::Now;
+use crate::proto::config::FRAME_BYTES;
 use crate::proto::machine::Machine;
 
 /// How long one link may keep the engine locked while it builds frames, plus one frame. Waiting tasks then
@@ -57,7 +57,7 @@ pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStre
     tasks.spawn(node_task(receive_frames(hub.clone(), link.clone(), receive).instrument(span.clone())));
     tasks.spawn(node_task(receive_datagrams(hub.clone(), link.clone()).instrument(span.clone())));
     tasks.spawn(node_task(presence::exchange(hub.clone(), link.clone()).instrument(span.clone())));
-    tasks.spawn(node_task(named_stream::exchange(hub.clone(), link.clone()).instrument(span)));
+    tasks.spawn(node_task(hub.clone().serve(link.clone()).instrument(span)));
     // This task ends if the peer is silent for too long.
     tasks.spawn(link.clone().monitor_idle(hub.started, hub.net.idle_timeout));
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use crdt_core::Dot;
 use tokio::time::timeout_at;
 
-use crate::host::proto::multidoc::policy;
 use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::env::BoxFuture;
 use crate::net::error::{NodeError, WaitError};
 use crate::net::hub::Hub;
+use crate::net::seam::{DocumentLayer, HostLayer, Need};
 use crate::proto::Token;
 use crate::proto::machine::Machine;
 
@@ -25,21 +25,6 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 /// After this delay, a reader assumes that its document is queued behind others.
 const EXPEDITE_AFTER: Duration = Duration::from_millis(250);
 
-impl Hub {
-    /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
-    /// document.
-    pub(crate) async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
-        let mut wait = std::pin::pin!(wait);
-        if let Some(result) = within(EXPEDITE_AFTER, &mut wait).await {
-            return result;
-        }
-        if !name.is_empty() {
-            self.each_link(|link| policy::expedite(&mut self.link_context(link), name));
-        }
-        wait.await
-    }
-}
-
 impl Loaded {
     #[inline(never)]
     pub(in crate::net) fn wait_for<'a>(
@@ -50,7 +35,8 @@ impl Loaded {
     ) -> BoxFuture<'a, Result<(), WaitError>> {
         hub.boxed(async move {
             if let Some(result) =
-                hub.expedited(&self.name, within(limit, self.until_applied(hub, token))).await
+                expedited(within(limit, self.until_applied(hub, token)), || hub.request(self, Need::Priority))
+                    .await
             {
                 return Ok(result?);
             }
@@ -121,7 +107,7 @@ impl Loaded {
             loop {
                 let _demand = LinkDemand::new(hub, links);
                 // A peer without a substream acknowledges its updates only in a new one.
-                hub.open_substreams_to_replicate(&self.name);
+                hub.request(self, Need::Copies);
                 let remaining = limit.saturating_sub(started_at.elapsed());
                 if self.wait_for_replicas(hub, token, count, remaining.min(WIDEN_INTERVAL)).await? {
                     return Ok(());
@@ -172,7 +158,7 @@ impl Loaded {
         limit: Duration,
     ) -> BoxFuture<'a, Result<bool, NodeError>> {
         hub.boxed(async move {
-            self.wait(hub, limit, |engine| self.was_shared() || engine.has_caught_up_with_any()).await
+            self.wait(hub, limit, |engine| self.named.was_shared() || engine.has_caught_up_with_any()).await
         })
     }
 
@@ -198,6 +184,16 @@ impl Loaded {
         };
         within(limit, satisfied).await.map_or(Ok(false), |held| held.map(|()| true))
     }
+}
+
+/// Awaits `wait`, which needs data of a document. If it is slow, calls `expedite` once.
+pub(crate) async fn expedited<R>(wait: impl Future<Output = R>, expedite: impl FnOnce()) -> R {
+    let mut wait = std::pin::pin!(wait);
+    if let Some(result) = within(EXPEDITE_AFTER, &mut wait).await {
+        return result;
+    }
+    expedite();
+    wait.await
 }
 
 /// Awaits `future`, or returns `None` after `limit`. A limit that overflows the clock never expires.
@@ -235,7 +231,7 @@ impl Drop for LinkDemand<'_> {
 }
 
 /// Commits all current updates before a backup. Returns `false` on timeout.
-pub(in crate::net) async fn flush_store(hub: &Hub) -> bool {
+pub(crate) async fn flush_store(hub: &Hub) -> bool {
     let mut waiting = Vec::new();
     for document in hub.loaded() {
         let token = document.read(Machine::token);

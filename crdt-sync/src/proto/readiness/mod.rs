@@ -11,3 +11,10 @@ pub(crate) mod join;
 pub(crate) mod origin;
 pub(crate) mod state;
 pub(crate) mod status_note;
+
+use std::time::Duration;
+
+/// The longest interval between reviews.
+pub(crate) const TICK: Duration = Duration::from_secs(1);
+/// With fewer peers than this, a member reviews each change at once.
+pub(crate) const FEW_PEERS: usize = 9;

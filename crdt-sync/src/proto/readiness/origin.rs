@@ -17,6 +17,7 @@
 //! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::host::proto::replica_hosts::bootstrap) to named documents.
 //! Readiness does not imply completeness, which guards escrow rights, request keys and placement.
 
+use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
 
 /// The condition of a member's store at startup, and the settings for its join.
@@ -43,6 +44,23 @@ pub(crate) struct StoreOrigin {
 }
 
 impl StoreOrigin {
+    /// Adds the facts about the unnamed document. `has_confirmation` is whether the store is marked as complete.
+    pub(crate) fn with_root(self, engine: &Machine, has_confirmation: bool) -> Self {
+        let mark = engine.readiness_mark();
+        let is_empty = self.is_empty && engine.vector().is_empty();
+        // A custom store can claim to be confirmed from the start.
+        let is_confirmed = has_confirmation && mark != Some(ReadinessMark::Waiting) && !is_empty;
+        Self {
+            is_empty,
+            is_confirmed,
+            is_copy: mark == Some(ReadinessMark::Complete) && !has_confirmation,
+            was_confirmed: is_confirmed,
+            awaits_updates: engine.awaits_stored_updates(),
+            mark,
+            ..self
+        }
+    }
+
     /// Returns whether the store is neither intact nor restored.
     pub(crate) fn is_new(self) -> bool {
         self.is_empty || !self.is_confirmed && !self.was_confirmed

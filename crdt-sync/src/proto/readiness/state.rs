@@ -72,3 +72,18 @@ impl fmt::Display for Silent {
 }
 
 impl std::error::Error for Silent {}
+
+/// How far a member has come since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Standing {
+    /// Whether no clause of the [readiness rule](super::origin) has held yet.
+    pub(crate) is_new: bool,
+    /// Whether the member has the data of neither a complete member nor all members.
+    pub(crate) lacks_donor: bool,
+    /// Whether the member knows that it has lost no data.
+    pub(crate) is_complete: bool,
+    /// Whether the member keeps all named documents.
+    pub(crate) keeps_all: bool,
+    /// Whether it does, and is in a join that began with an empty store.
+    pub(crate) started_empty: bool,
+}

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::host::{Dependence, Lookup};
 use crdt_sync::sim::HostEvent;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::rand::seq::SliceRandom;

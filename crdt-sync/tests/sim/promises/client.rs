@@ -6,7 +6,7 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_core::editor::JsonEditor;
 use crdt_core::json::{Error, Request, Value};
-use crdt_sync::proto::{AbsenceCheck, Need};
+use crdt_sync::host::{AbsenceCheck, Need};
 use crdt_sync::sim::rand::SeedableRng;
 use crdt_sync::sim::{Hosts, SimRng};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::Obstacle;
+use crdt_sync::host::Obstacle;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig};
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crdt_core::json::Value;
-use crdt_sync::proto::Need;
+use crdt_sync::host::Need;
 use crdt_sync::sim::rand::RngExt;
 
 use super::client::{Client, Response};

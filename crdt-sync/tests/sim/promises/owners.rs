@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_core::json::Value;
-use crdt_sync::proto::{Dependence, Lookup, Owner};
+use crdt_sync::host::{Dependence, Lookup, Owner};
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::rand::seq::IndexedRandom;
 use crdt_sync::sim::{HostDisk, Hosts, HostsConfig};

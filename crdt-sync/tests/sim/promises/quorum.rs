@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crdt_sync::proto::{Dependence, Lookup};
+use crdt_sync::host::{Dependence, Lookup};
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crdt_core::Json;
-use crdt_sync::proto::Coverage;
+use crdt_sync::host::Coverage;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use crdt_sync::proto::{Coverage, HostState};
+use crdt_sync::host::Coverage;
+use crdt_sync::proto::HostState;
 use crdt_sync::sim::rand::RngExt;
 use crdt_sync::sim::{Hosts, HostsConfig, LinkSpeed};
 

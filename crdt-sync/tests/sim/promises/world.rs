@@ -6,7 +6,8 @@ use std::time::Duration;
 use crdt_core::Json;
 use crdt_core::editor::JsonEditor;
 use crdt_core::json::{self, Error, Kind, Kinds, Value};
-use crdt_sync::proto::{AbsenceCheck, Need, Placement};
+use crdt_sync::host::{AbsenceCheck, Need};
+use crdt_sync::proto::Placement;
 use crdt_sync::sim::{HostDisk, HostEvent, Hosts, HostsConfig};
 
 use super::oracle::{

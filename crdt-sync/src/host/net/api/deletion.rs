@@ -73,7 +73,7 @@ impl Host {
     /// Returns a document's expiry time.
     #[must_use]
     pub fn expires_at(&self, name: &str) -> Option<SystemTime> {
-        let deadline = self.hub().tombstones.lock().record(&self.hub().key_of(name)).deadline()?;
+        let deadline = self.hub().host.tombstones.lock().record(&self.hub().key_of(name)).deadline()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(deadline))
     }
 
@@ -90,7 +90,7 @@ impl Host {
         if hub.enter(within(limit, persist::deletions::write(hub))).await == Some(Ok(())) {
             return Ok(());
         }
-        let missing = hub.tombstones.unsaved().tombstones.len().max(1) as u64;
+        let missing = hub.host.tombstones.unsaved().tombstones.len().max(1) as u64;
         Err(WaitError::NotDurable {
             waited: started_at.elapsed(),
             missing,

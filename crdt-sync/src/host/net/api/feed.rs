@@ -9,11 +9,13 @@ use std::time::Duration;
 use crdt_core::Doc;
 
 use super::host::Host;
+use crate::host::net::document::factory::make;
 use crate::host::net::tasks::feed::{self, FeedError, FeedPosition, StoredCopy};
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::held_locks::{HeldLock, LockMode};
-use crate::net::document::typed::{AnyDocument, Document, make};
+use crate::net::document::typed::{AnyDocument, Document};
 use crate::net::replicated::Replicated;
+use crate::net::seam::HostLayer;
 use crate::proto::Token;
 use crate::proto::machine::Machine;
 use crate::store::ChangeKind;
@@ -196,7 +198,7 @@ impl<'a> Feed<'a> {
         read: impl FnOnce(&Doc<T>) -> R,
     ) -> Option<(R, DocumentGuard, Token)> {
         let hub = self.host.hub();
-        let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
+        let (guard, typed) = hub.host.documents.find_typed(&hub.key_of(name))?;
         let document = downcast::<T>(&*typed)?;
         let engine = guard.read_lock(&document.engine);
         let untyped: &Machine = &*engine;

@@ -5,14 +5,16 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use crate::host::net::document::factory::make;
 use crate::host::net::error::OpenError;
 use crate::host::net::tasks::documents;
 use crate::host::net::tasks::evict;
 use crate::host::net::tasks::expiry;
 use crate::net::api::host_guard::HostGuard;
 use crate::net::api::node::Node;
-use crate::net::document::typed::make;
+use crate::net::api::ready::{self, ReadyError};
 use crate::net::error::{NodeError, ReloadError};
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
@@ -154,7 +156,7 @@ impl Host {
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         let key = self.hub().key_of(name);
-        self.hub().documents.contains(&key) && !self.hub().is_expired(&key)
+        self.hub().host.documents.contains(&key) && !self.hub().is_expired(&key)
     }
 
     /// Returns the names of all documents on this host, in memory or in its store, in alphabetical order.
@@ -235,6 +237,14 @@ impl Host {
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         readiness::readiness(self.hub())
+    }
+
+    /// Waits until the host is [ready](Host::readiness).
+    ///
+    /// # Errors
+    /// As [`Node::wait_ready`].
+    pub async fn wait_ready(&self, limit: Duration) -> Result<(), ReadyError> {
+        ready::wait(self.hub(), limit, &|| self.readiness()).await
     }
 
     /// Marks the host as not ready, so that load balancers route elsewhere before it shuts down. The host keeps

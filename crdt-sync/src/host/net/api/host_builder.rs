@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use super::host::Host;
 use crate::host::net::document::access::Access;
+use crate::host::net::document::factory::{make, value_check};
 use crate::host::net::document::summary::Summaries;
+use crate::host::proto::placement::PlacementError;
 use crate::net::api::builder::Builder;
 use crate::net::api::host_guard::HostGuard;
 use crate::net::config::NetConfig;
-use crate::net::document::typed::{make, value_check};
 use crate::net::env;
 use crate::net::error::StartError;
 use crate::net::replicated::{Replicated, SharedMachine};
@@ -105,7 +106,7 @@ impl HostBuilder {
     /// respond.
     #[doc(alias("relay", "hub", "server"))]
     pub fn keep_all(mut self) -> Self {
-        self.node.settings.keeps_all = true;
+        self.node.settings.host.keeps_all = true;
         self
     }
 
@@ -115,7 +116,7 @@ impl HostBuilder {
     /// If a document's data does not match the type, the host rejects it once. When the peer retries, the host keeps
     /// the document untyped.
     pub fn keep_all_as<T: Replicated>(mut self) -> Self {
-        self.node.settings.kept_type = Some((make::<T>, T::IS_STRUCT));
+        self.node.settings.host.kept_type = Some((make::<T>, T::IS_STRUCT));
         self.keep_all().count_conflicts::<T>()
     }
 
@@ -125,7 +126,7 @@ impl HostBuilder {
     /// the host reads a copy of it. This takes up to a tenth of one core.
     /// The result is part of [`ConflictCounts::open`](crate::status::ConflictCounts::open).
     pub fn count_conflicts<T: Replicated>(mut self) -> Self {
-        self.node.settings.assumed_type = Some(Summaries::of::<T>());
+        self.node.settings.host.assumed_type = Some(Summaries::of::<T>());
         self
     }
 
@@ -137,14 +138,14 @@ impl HostBuilder {
     /// the same across restarts.
     #[doc(hidden)]
     pub fn list_only<T: Replicated>(mut self, has_value: fn(&T) -> bool) -> Self {
-        self.node.settings.value_check = Some(value_check(has_value));
+        self.node.settings.host.value_check = Some(value_check(has_value));
         self
     }
 
     /// Announces that the program serves its [`incoming_calls`](Host::incoming_calls), so that it can own names.
     #[doc(hidden)]
     pub fn decide_creations(mut self) -> Self {
-        self.node.settings.decides_creations = true;
+        self.node.settings.host.decides_creations = true;
         self
     }
 
@@ -173,7 +174,7 @@ impl HostBuilder {
     /// ```
     #[doc(alias("permissions", "authorization", "acl"))]
     pub fn access(mut self, rule: impl Fn(&str, &str) -> Access + Send + Sync + 'static) -> Self {
-        self.node.settings.access = Some(Box::new(rule));
+        self.node.settings.host.access = Some(Box::new(rule));
         self
     }
 
@@ -185,7 +186,7 @@ impl HostBuilder {
     /// [`OpenError::Elsewhere`](crate::host::OpenError::Elsewhere). Startup fails if [`few_links`](Self::few_links) is also
     /// set.
     pub fn placement(mut self, placement: Placement) -> Self {
-        self.node.settings.placement = placement;
+        self.node.settings.host.placement = placement;
         self.keep_all()
     }
 
@@ -201,6 +202,9 @@ impl HostBuilder {
     /// As [`Builder::start`].
     pub async fn start(self) -> Result<Host, StartError> {
         let config = self.node.settings.check()?;
+        if config.few_links && !self.node.settings.host.placement.is_empty() {
+            return Err(PlacementError::Unsupported.into());
+        }
         let engine = Machine::without_document(config, env::random(), Now::default())?;
         let hub = self.node.settings.start(Arc::new(SharedMachine::new(engine)), false).await?;
         timers::start_timer(&hub, &hub.root);

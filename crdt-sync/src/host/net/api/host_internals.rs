@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::host::Host;
 use super::{keepers, prefixes};
+use crate::host::DeletionMark;
 use crate::host::net::error::{DeleteError, OpenError};
 use crate::host::net::tasks::deletions;
 use crate::host::net::tasks::documents::find_or_load;
@@ -22,10 +23,12 @@ use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::error::WaitError;
 use crate::net::replicated::Replicated;
+use crate::net::seam::HostLayer;
 use crate::net::status::store_health::Health;
+use crate::net::tasks::wait::expedited;
 use crate::net::tasks::wait::within;
 use crate::proto::machine::Machine;
-use crate::proto::{DeletionMark, Silent, Token};
+use crate::proto::{Silent, Token};
 
 /// How often `wait_for_deletions` checks whether a deletion has arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -127,7 +130,7 @@ impl Host {
     pub async fn has_expired_with(&self, name: &str, token: &Token) -> bool {
         let hub = self.hub();
         let key = hub.key_of(name);
-        let is_expired = || hub.documents.contains(&key) && hub.is_expired(&key);
+        let is_expired = || hub.host.documents.contains(&key) && hub.is_expired(&key);
         let found = hub.boxed(find_or_load(hub, name, SubstreamParams::default(), is_expired));
         is_expired() && found.await.is_ok_and(|document| document.read(|engine| engine.covers(token)))
     }
@@ -142,7 +145,7 @@ impl Host {
     /// the TTL.
     #[must_use]
     pub fn has_expiry(&self, name: &str) -> bool {
-        self.hub().tombstones.lock().record(&self.hub().key_of(name)).has_expiry()
+        self.hub().host.tombstones.lock().record(&self.hub().key_of(name)).has_expiry()
     }
 
     /// Checks that all members have announced support for deletion.
@@ -162,13 +165,13 @@ impl Host {
     /// Returns the number of names with a recorded deletion or expiry time.
     #[must_use]
     pub fn tombstone_count(&self) -> usize {
-        self.hub().tombstones.lock().len()
+        self.hub().host.tombstones.lock().len()
     }
 
     /// Returns a mark that identifies the locally known deletions of `name`. Loads no document.
     #[must_use]
     pub fn deletion_mark(&self, name: &str) -> DeletionMark {
-        self.hub().tombstones.lock().mark(&self.hub().key_of(name), env::wall_ms())
+        self.hub().host.tombstones.lock().mark(&self.hub().key_of(name), env::wall_ms())
     }
 
     /// Compares the locally known deletions of `name` with a mark from any host.
@@ -179,7 +182,7 @@ impl Host {
     ///   mark older than [`keep_tombstones`](crate::NetConfig::keep_tombstones).
     #[must_use]
     pub fn compare_deletions(&self, name: &str, mark: DeletionMark) -> Ordering {
-        self.hub().tombstones.lock().compare(&self.hub().key_of(name), mark, env::wall_ms())
+        self.hub().host.tombstones.lock().compare(&self.hub().key_of(name), mark, env::wall_ms())
     }
 
     /// Waits until this host has the deletions of a mark. Returns [`compare_deletions`](Host::compare_deletions), which is
@@ -191,7 +194,7 @@ impl Host {
             }
             // The tombstone arrives a moment before the copy is dropped.
             if self.hub().find(name).is_some_and(|document| document.is_deletion_pending()) {
-                drop(self.hub().documents.loading.lock().await);
+                drop(self.hub().host.documents.loading.lock().await);
             }
         };
         self.hub().enter(within(limit, arrived)).await;
@@ -215,28 +218,28 @@ impl Host {
     /// Returns the names of the drafts from [`open_draft`](Host::open_draft).
     #[must_use]
     pub fn drafts(&self) -> Vec<String> {
-        self.hub().documents.drafts()
+        self.hub().host.documents.drafts()
     }
 
     /// Returns the names that a change through an open handle would add to [`documents`](Host::documents): drafts, and open
     /// documents [without a value](crate::HostBuilder::list_only).
     #[must_use]
     pub fn unlisted(&self) -> Vec<String> {
-        self.hub().documents.unlisted()
+        self.hub().host.documents.unlisted()
     }
 
     /// Returns whether [`documents`](Host::documents) has this name: see [`list_only`](crate::HostBuilder::list_only).
     #[must_use]
     pub fn is_listed(&self, name: &str) -> bool {
         let key = self.hub().key_of(name);
-        self.hub().documents.is_listed(&key) && !self.hub().is_expired(&key)
+        self.hub().host.documents.is_listed(&key) && !self.hub().is_expired(&key)
     }
 
     /// Returns the number of named documents, loaded or evicted.
     #[must_use]
     pub fn document_count(&self) -> usize {
         drop(self.hub().update_expired());
-        self.hub().documents.count_listed()
+        self.hub().host.documents.count_listed()
     }
 
     /// Returns one page of [`documents`](Host::documents): the first `limit` names that begin with `prefix` and follow
@@ -244,27 +247,27 @@ impl Host {
     #[must_use]
     pub fn documents_after(&self, prefix: &str, after: &str, limit: usize) -> Vec<String> {
         drop(self.hub().update_expired());
-        self.hub().documents.listed((prefix, after), limit)
+        self.hub().host.documents.listed((prefix, after), limit)
     }
 
     /// Like [`documents`](Host::documents), but includes those that have expired or have [no
     /// value](crate::HostBuilder::list_only).
     #[must_use]
     pub fn all_documents(&self) -> Vec<String> {
-        self.hub().documents.names()
+        self.hub().host.documents.names()
     }
 
     /// Returns the number of idle documents that are evicted from memory.
     #[must_use]
     pub fn resting(&self) -> usize {
-        self.hub().documents.evicted_len()
+        self.hub().host.documents.evicted_len()
     }
 
     /// Returns the estimated memory use of the loaded documents, in bytes: see
     /// [`NetConfig::awake_bytes`](crate::NetConfig::awake_bytes).
     #[must_use]
     pub fn awake_bytes(&self) -> usize {
-        self.hub().documents.bytes()
+        self.hub().host.documents.bytes()
     }
 
     /// Waits like [`catch_up`](Host::catch_up).
@@ -301,7 +304,7 @@ impl Host {
     /// Awaits `wait`, which needs data of the document `name`. If it is slow, requests that the peers prioritize that
     /// document.
     pub async fn expedited<R>(&self, name: &str, wait: impl Future<Output = R>) -> R {
-        self.hub().expedited(name, wait).await
+        expedited(wait, || self.hub().expedite(name)).await
     }
 
     /// Waits until every member that keeps all documents has responded and been compared with this host. Fails early if
@@ -319,7 +322,7 @@ impl Host {
     /// Returns whether the peers reject this host's store, as in [`Reason::StoreRefused`](crate::Reason::StoreRefused).
     #[must_use]
     pub fn is_refused(&self) -> bool {
-        self.hub().placement.completeness.read().is_refused()
+        self.hub().host.placement.completeness.read().is_refused()
     }
 
     /// Returns whether the peers consider this host retired, as in [`Reason::Retired`](crate::Reason::Retired).
@@ -391,7 +394,7 @@ impl Host {
         let started_at = env::instant();
         let remaining = || limit.saturating_sub(started_at.elapsed());
         let mut awaiting_commit = Vec::new();
-        for document in hub.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {
+        for document in hub.host.documents.loaded().into_iter().filter(|it| it.name.starts_with(prefix)) {
             let token =
                 document.read(|engine| if Machine::is_stored(engine) { None } else { Some(engine.token()) });
             if let Some(token) = token {

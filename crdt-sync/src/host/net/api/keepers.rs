@@ -43,7 +43,7 @@ pub(super) fn wait_until_sure<'a>(
 ) -> BoxFuture<'a, Result<(), Silent>> {
     hub.boxed(poll_until(hub, limit, move |host| {
         let is_complete = {
-            let completeness = host.placement.completeness.read();
+            let completeness = host.host.placement.completeness.read();
             completeness.is_complete_for(name) && !completeness.is_refused()
         };
         if is_complete { Ok(()) } else { host.review().check_complete_for(name) }

@@ -2,6 +2,9 @@
 //!
 //! - `host`: `Host`, many documents
 //! - `host_builder`: starts a host
+//! - `retire`: retirement of members and of earlier incarnations
+//! - `backup`: online backups of the store
+//! - `pipe`: deletion marks of client replicas
 //! - `deletion`: deletion and expiry of named documents
 //! - `feed`: the change feed
 //! - `pass`: scans over many documents
@@ -16,11 +19,14 @@ pub(crate) mod host_builder;
 
 pub(crate) mod host;
 
+mod backup;
 pub(crate) mod deletion;
 pub(crate) mod feed;
 pub(crate) mod host_internals;
 pub(crate) mod keepers;
 pub(crate) mod owners;
 pub(crate) mod pass;
+mod pipe;
 pub(crate) mod placement;
 pub(crate) mod prefixes;
+mod retire;

@@ -1,4 +1,4 @@
-//! The methods of `Host` with which `crdt-host` lets the [owner](crate::proto::Owner) of a name decide its creation.
+//! The methods of `Host` with which `crdt-host` lets the [owner](crate::host::Owner) of a name decide its creation.
 //!
 //! They are hidden from the rustdoc, and promise nothing: any release can change or remove them.
 
@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::{RwLockReadGuard, mpsc};
 
 use super::host::Host;
+use crate::host::Owner;
 use crate::host::net::link::calls::{CallError, IncomingCall};
 use crate::host::proto::replica_hosts::owner;
 use crate::net::transport::link_error::Disconnect;
-use crate::proto::Owner;
 
 /// Further calls fail as not delivered, and their callers repeat them.
 const MAX_QUEUED_CALLS: usize = 4_096;
@@ -26,7 +26,7 @@ impl Host {
     /// Returns a guard if this host may create the document now. Hold it during the write, and wait for no peer meanwhile. A new
     /// owner compares its documents with this host only afterwards.
     pub async fn permit_creation(&self, name: &str) -> Option<RwLockReadGuard<'_, ()>> {
-        let guard = self.hub().creations.read().await;
+        let guard = self.hub().host.creations.read().await;
         (self.owner(name) == Owner::Local).then_some(guard)
     }
 
@@ -44,7 +44,7 @@ impl Host {
     #[must_use]
     pub fn incoming_calls(&self) -> mpsc::Receiver<IncomingCall> {
         let (sender, receiver) = mpsc::channel(MAX_QUEUED_CALLS);
-        *self.hub().incoming_calls.lock() = Some(sender);
+        *self.hub().host.incoming_calls.lock() = Some(sender);
         receiver
     }
 

@@ -7,8 +7,9 @@ use std::sync::{Arc, Weak};
 use crdt_core::Doc;
 
 use super::host::Host;
+use crate::host::net::document::factory::make;
 use crate::host::net::tasks::evicted::{self, Content};
-use crate::net::document::typed::{Document, make};
+use crate::net::document::typed::Document;
 use crate::net::hub::Hub;
 use crate::net::replicated::Replicated;
 use crate::proto::Token;
@@ -80,7 +81,7 @@ impl Host {
     pub fn use_once(&self, name: &str) -> SingleUse {
         let hub = self.hub();
         let key = hub.key_of(name);
-        let is_unused = hub.documents.find(&key).is_none_or(|document| document.has_only_single_uses());
+        let is_unused = hub.host.documents.find(&key).is_none_or(|document| document.has_only_single_uses());
         SingleUse { document: is_unused.then(|| (Arc::downgrade(hub), key)) }
     }
 }
@@ -114,7 +115,7 @@ impl Drop for SingleUse {
     fn drop(&mut self) {
         if let Some((hub, key)) = &self.document
             && let Some(hub) = hub.upgrade()
-            && let Some(document) = hub.documents.find(key)
+            && let Some(document) = hub.host.documents.find(key)
         {
             document.end_single_use();
         }

@@ -17,7 +17,7 @@ impl Host {
     #[doc(alias("rebalance", "reshard", "move"))]
     pub fn place(&self, placement: Placement) -> Result<(), PlacementError> {
         let hub = self.hub();
-        if !placement.is_empty() && (hub.few_links || !hub.keeps_all) {
+        if !placement.is_empty() && (hub.few_links || !hub.host.keeps_all) {
             return Err(PlacementError::Unsupported);
         }
         hub.set_placement(placement);

@@ -43,7 +43,7 @@ impl DirtySet {
 
     pub(crate) fn add(&self, document: &Loaded, urgency: Urgency) {
         let is_urgent = urgency == Urgency::Urgent;
-        if document.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
+        if document.named.is_dirty.swap(true, Ordering::AcqRel) && !is_urgent {
             return;
         }
         let mut names = self.names();

@@ -7,19 +7,19 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::host::proto::replica_hosts::completeness::Completeness;
+use crate::host::proto::tasks::links::ReviewTask;
 use crate::proto::Placement;
-use crate::proto::readiness::join::Join;
 
 /// The placement of a host. No other lock is taken while one of these is held.
 #[derive(Default)]
 pub(crate) struct PlacementState {
     pub(crate) completeness: RwLock<Completeness>,
-    /// The progress of the root document's initial sync.
-    pub(crate) join: Mutex<Join>,
+    /// The encoded placement history from the store, until the handover task takes it.
+    pub(crate) stored_history: Mutex<Vec<u8>>,
+    /// The progress of the periodic review, and whether the last one has left a doubt.
+    pub(crate) review: Mutex<(ReviewTask, bool)>,
     /// Wakes the handover task when the placement or a peer's state changes.
     pub(crate) changed: Notify,
-    /// Wakes the task that reviews the links, on the same events.
-    pub(crate) needs_review: Notify,
     /// The number of local documents that are no longer assigned to this host.
     pub(crate) pending_handoffs: AtomicUsize,
     /// The replica hosts of those documents that are disconnected or have a different placement.

@@ -13,12 +13,13 @@ use tokio::time::Instant;
 
 use super::activity::{Activity, Dormant};
 use super::summary::{ScanResult, Summaries, Summary};
+use crate::host::net::document::factory::{DocumentFactory, Entry, ValueCheck, make_untyped};
 use crate::host::proto::digest::Digest;
 use crate::host::proto::multidoc::eviction::{FULL_IDLE, Overflow};
 use crate::host::proto::multidoc::mux::SubstreamParams;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::Loaded;
-use crate::net::document::typed::{AnyDocument, DocumentFactory, Entry, ValueCheck, make_untyped};
+use crate::net::document::typed::AnyDocument;
 use crate::net::env;
 use crate::net::status::readiness::Reason;
 use crate::net::status::totals::{IdleStats, Totals};
@@ -326,7 +327,7 @@ impl Documents {
         let unopened = table.loaded.iter().filter(|(_, entry)| !entry.loaded.has_handles());
         unopened
             .filter_map(|(key, Entry { loaded, .. })| {
-                Some((loaded.weight.idle_time(now)?, *key, loaded.weight.bytes()))
+                Some((loaded.named.weight.idle_time(now)?, *key, loaded.named.weight.bytes()))
             })
             .collect()
     }
@@ -336,13 +337,13 @@ impl Documents {
         let table = self.table();
         let all = table.loaded.values().map(|entry| &entry.loaded);
         all.filter(|loaded| loaded.access_count() == 0 && !loaded.has_handles())
-            .map(|loaded| loaded.weight.bytes())
+            .map(|loaded| loaded.named.weight.bytes())
             .sum()
     }
 
     /// Adds a document that was loaded.
     pub(crate) fn insert(&self, key: Key, entry: Entry) {
-        entry.loaded.weight.register(self.bytes.clone());
+        entry.loaded.named.weight.register(self.bytes.clone());
         entry.loaded.measure();
         let mut table = self.table();
         let stats = table.evicted.remove(&key).and_then(|evicted| evicted.stats);
@@ -352,15 +353,15 @@ impl Documents {
         if !entry.is_untyped {
             table.set_conflict_count(key, 0);
         }
-        if entry.loaded.is_draft.load(Ordering::Acquire) {
+        if entry.loaded.named.is_draft.load(Ordering::Acquire) {
             table.drafts.insert(key);
         }
-        let is_new = !entry.is_untyped && *entry.loaded.tracked_updates.lock() == 0;
+        let is_new = !entry.is_untyped && *entry.loaded.named.tracked_updates.lock() == 0;
         if is_new && self.value_check.get().is_some() {
             table.valueless.insert(key);
         }
         table.names.insert(entry.loaded.name.as_str().into(), key);
-        table.activity.insert(key, &entry.loaded.wake_trigger);
+        table.activity.insert(key, &entry.loaded.named.wake_trigger);
         table.loaded.insert(key, entry);
         table.update_hidden(key);
         drop(table);
@@ -376,7 +377,7 @@ impl Documents {
         }
         table.drafts.remove(key);
         table.update_hidden(*key);
-        document.is_draft.swap(false, Ordering::AcqRel)
+        document.named.is_draft.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the names of all drafts.
@@ -582,7 +583,7 @@ impl Documents {
     pub(crate) fn suspend(&self, key: &Key, dormant: Dormant) {
         let table = &mut *self.table();
         if let Some(entry) = table.loaded.get(key) {
-            table.activity.suspend(&entry.loaded.wake_trigger, dormant);
+            table.activity.suspend(&entry.loaded.named.wake_trigger, dormant);
         }
     }
 

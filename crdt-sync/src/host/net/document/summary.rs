@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use crate::host::net::document::factory::{DocumentFactory, ValueCheck, make};
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
-use crate::net::document::typed::{AnyDocument, Document, DocumentFactory, ValueCheck, make};
+use crate::net::document::typed::{AnyDocument, Document};
 use crate::net::replicated::Replicated;
 use crate::net::status::conflicts::count_open;
 use crate::proto::names::{Key, key_of};

@@ -15,6 +15,7 @@ use crate::net::document::loaded::Loaded;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::proto::PeerId;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::lags::StoredLag;
@@ -30,13 +31,13 @@ impl Hub {
 
     /// Like `track`, but returns a guard that keeps other threads from tracking the document.
     fn track_locked<'a>(&self, document: &'a Loaded) -> MutexGuard<'a, u64> {
-        let mut tracked = document.tracked_updates.lock();
+        let mut tracked = document.named.tracked_updates.lock();
         let name = document.name.as_str();
         let now = self.started.elapsed();
         let updates = document.read(|engine| engine.vector().len());
         let new_updates = updates.saturating_sub(std::mem::replace(&mut *tracked, updates));
         self.each_link(|link| {
-            let peer = link.substreams.mux().engine(name).map(|substream| substream.peer);
+            let peer = link.named.mux().engine(name).map(|substream| substream.peer);
             let measured = peer.and_then(|peer| document.read(|engine| engine.sync_status(peer, now)));
             if let Some(peer) = peer {
                 self.track_store(link, document, peer);
@@ -45,7 +46,7 @@ impl Hub {
         });
         if new_updates > 0 {
             for (_, backlog) in
-                self.offline_backlogs.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name))
+                self.host.offline_backlogs.lock().iter_mut().filter(|(peer, _)| self.may_see(peer, name))
             {
                 backlog.record_updates(self.key_of(name), new_updates, now);
             }
@@ -57,13 +58,14 @@ impl Hub {
     pub(crate) fn track_store(&self, link: &Link, document: &Loaded, peer: PeerId) {
         let is_stored = document.read(|engine| {
             if self.is_stopped() {
-                engine.has_stored(peer, document.shutdown_token.get_or_init(|| engine.token()).updates())
+                engine
+                    .has_stored(peer, document.named.shutdown_token.get_or_init(|| engine.token()).updates())
             } else {
                 engine.has_stored(peer, engine.vector())
             }
         });
         if let Some(is_stored) = is_stored {
-            link.substreams.backlog.lock().set_stored(self.key_of(&document.name), is_stored);
+            link.named.backlog.lock().set_stored(self.key_of(&document.name), is_stored);
         }
     }
 
@@ -76,7 +78,7 @@ impl Hub {
             document.record_match(state);
         }
         if document.as_ref().is_none_or(|document| document.read(Machine::state_hash) == state) {
-            link.substreams.backlog.lock().mark_equal(&self.key_of(name), self.started.elapsed());
+            link.named.backlog.lock().mark_equal(&self.key_of(name), self.started.elapsed());
         }
     }
 
@@ -85,20 +87,20 @@ impl Hub {
         let key = self.key_of(name);
         let now = self.started.elapsed();
         self.each_link(|link| {
-            link.substreams.close(name, CloseReason::Absent);
-            link.substreams.backlog.lock().forget(&key, now);
+            link.named.close(name, CloseReason::Absent);
+            link.named.backlog.lock().forget(&key, now);
         });
-        for backlog in self.offline_backlogs.lock().values_mut() {
+        for backlog in self.host.offline_backlogs.lock().values_mut() {
             backlog.forget(&key, now);
         }
     }
 
     /// Gives a new link the backlog of its peer.
     pub(crate) fn resume_backlog(&self, link: &Link) {
-        let backlog = self.offline_backlogs.lock().remove(&link.name);
+        let backlog = self.host.offline_backlogs.lock().remove(&link.name);
         if let Some(mut backlog) = backlog {
             backlog.restart();
-            *link.substreams.backlog.lock() = backlog;
+            *link.named.backlog.lock() = backlog;
         }
     }
 
@@ -106,13 +108,13 @@ impl Hub {
     /// healthy peers close routinely.
     pub(crate) fn keep_backlog(&self, link: &Link) {
         // A link can end before the hello. The backlog is then that of an earlier link.
-        let has_lag = link.substreams.backlog.lock().total(Duration::ZERO).documents > 0;
-        let keeps_all = link.substreams.mux().peer_keeps_all().unwrap_or(has_lag);
+        let has_lag = link.named.backlog.lock().total(Duration::ZERO).documents > 0;
+        let keeps_all = link.named.mux().peer_keeps_all().unwrap_or(has_lag);
         if !keeps_all || self.few_links || self.is_linked(Some(&link.name), None) {
             return;
         }
-        let backlog = std::mem::take(&mut *link.substreams.backlog.lock());
-        let mut offline = self.offline_backlogs.lock();
+        let backlog = std::mem::take(&mut *link.named.backlog.lock());
+        let mut offline = self.host.offline_backlogs.lock();
         if offline.len() >= MAX_OFFLINE_BACKLOGS {
             offline.pop_first();
         }
@@ -131,7 +133,7 @@ impl Hub {
             let age = (documents > 0).then(|| Duration::from_millis(now_ms.saturating_sub(lag.since_ms)));
             (name, Backlog::from_stored_lag(TotalLag { documents, updates: lag.documents, age }))
         });
-        *self.offline_backlogs.lock() = backlogs.collect();
+        *self.host.offline_backlogs.lock() = backlogs.collect();
     }
 
     /// Persists the replication lag of each peer that keeps all documents. A connected peer is about to catch up, so
@@ -142,7 +144,7 @@ impl Hub {
         }
         let mut lags = self.lags();
         self.each_link(|link| {
-            if link.substreams.mux().peer_keeps_all() != Some(true) {
+            if link.named.mux().peer_keeps_all() != Some(true) {
                 lags.remove(&link.name);
             } else if !self.is_stopped() {
                 lags.insert(link.name.clone(), TotalLag::default());
@@ -164,12 +166,12 @@ impl Hub {
     pub(crate) fn lags(&self) -> BTreeMap<String, TotalLag> {
         let now = self.started.elapsed();
         let retired = self.read(Machine::retired);
-        let mut offline = self.offline_backlogs.lock();
+        let mut offline = self.host.offline_backlogs.lock();
         offline.retain(|name, _| !retired.contains(name));
         let mut lags: BTreeMap<_, _> =
             offline.iter().map(|(name, backlog)| (name.clone(), backlog.total(now))).collect();
         drop(offline);
-        self.each_link(|link| _ = lags.insert(link.name.clone(), link.substreams.backlog.lock().total(now)));
+        self.each_link(|link| _ = lags.insert(link.name.clone(), link.named.backlog.lock().total(now)));
         lags
     }
 }

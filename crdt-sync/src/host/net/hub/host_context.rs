@@ -14,11 +14,10 @@ use crate::host::proto::replica_hosts::review::{Review, review};
 use crate::host::proto::replica_hosts::view::ClusterView;
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::DialPhase;
+use crate::net::seam::HostLayer;
 use crate::proto::machine::Machine;
 use crate::proto::names::Key;
 use crate::proto::readiness::dials::DialStatus;
-use crate::proto::readiness::join::Unanswered;
-use crate::proto::readiness::status_note::JoinBlocker;
 use crate::proto::{MemberState, Now};
 
 /// Do not call these methods while holding a document's lock.
@@ -31,34 +30,15 @@ impl Hub {
         review(&mut &*self)
     }
 
-    /// Returns whether the local copy of a document is known to be complete, which is required to admit validated
-    /// clients.
-    pub(crate) fn is_known_complete(&self, document: &str) -> bool {
-        let is_complete = || {
-            let completeness = self.placement.completeness.read();
-            completeness.is_complete() && (document.is_empty() || completeness.is_complete_for(document))
-        };
-        if is_complete() {
-            return true;
-        }
-        // The cached state may be stale, so re-evaluate it before giving up.
-        self.review();
-        is_complete()
-    }
-
-    /// Records that a peer rejected the local store as older than the cluster's tombstones.
-    pub(crate) fn mark_store_rejected(&self) {
-        HostContext::completeness(&mut &*self, Completeness::mark_rejected);
-    }
-
     /// Edits the tombstones, and schedules a commit if their header has changed.
     pub(crate) fn edit_tombstones<R>(&self, change: impl FnOnce(&mut Tombstones) -> R) -> R {
-        let has_documents = self.keeps_all || self.documents.len() > 0;
+        let has_documents = self.host.keeps_all || self.host.documents.len() > 0;
         let (result, is_unsaved) = self
+            .host
             .tombstones
             .edit(|tombstones| (change(tombstones), tombstones.take_header_change(has_documents)));
         if is_unsaved {
-            self.dirty.wake();
+            self.host.dirty.wake();
         }
         result
     }
@@ -72,14 +52,14 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn completeness<R>(&mut self, change: impl FnOnce(&mut Completeness) -> R) -> R {
-        let mut completeness = self.placement.completeness.write();
+        let mut completeness = self.host.placement.completeness.write();
         let from = completeness.bootstrap.state();
         let result = change(&mut completeness);
         let to = completeness.bootstrap.state();
         drop(completeness);
-        if from != to && self.keeps_all {
+        if from != to && self.host.keeps_all {
             tracing::info!(node = %self.name, %from, %to, "state changed");
-            self.placement.needs_review.notify_one();
+            self.needs_review.notify_one();
         }
         result
     }
@@ -102,17 +82,17 @@ impl<H: Deref<Target = Hub>> HostContext for H {
 
     fn each_link(&mut self, mut each: impl FnMut(LinkParts<'_, Self::Peer>)) {
         Hub::each_link(self, |link| {
-            let mut mux = link.substreams.mux();
-            let mut backlog = link.substreams.backlog.lock();
+            let mut mux = link.named.mux();
+            let mut backlog = link.named.backlog.lock();
             each(LinkParts { id: link.peer.0, name: &link.name, mux: &mut mux, backlog: &mut backlog });
             if mux.has_frames() {
-                link.substreams.wake.notify_one();
+                link.named.wake.notify_one();
             }
         });
     }
 
     fn each_lost_link(&mut self, mut each: impl FnMut(&str, &mut Backlog)) {
-        for (peer, backlog) in self.offline_backlogs.lock().iter_mut() {
+        for (peer, backlog) in self.host.offline_backlogs.lock().iter_mut() {
             each(peer, backlog);
         }
     }
@@ -123,33 +103,20 @@ impl<H: Deref<Target = Hub>> HostContext for H {
 
     fn dialling(&self) -> DialStatus {
         // Bound the startup wait, because a dead member never responds.
-        let is_starting = self.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
+        let is_starting = self.host.keeps_all && self.started.elapsed() < self.net.handshake_timeout;
         let members =
             if is_starting && self.net.dial_members { self.read(Machine::members) } else { Vec::new() };
-        let is_empty = self.documents.len() == 0;
+        let is_empty = self.host.documents.len() == 0;
         let lacks_donor = is_starting && {
-            let completeness = self.placement.completeness.read();
+            let completeness = self.host.placement.completeness.read();
             completeness.bootstrap.started_empty() && !completeness.is_complete()
         };
         let lacks_member_list = lacks_donor && self.read(Machine::lacks_member_list);
-        let unanswered = self.unanswered();
-        let join = self.placement.join.lock();
-        let (awaits_root, root_blocker) = (join.is_waiting(), join.blocker());
-        drop(join);
-        let dial_blocker =
-            if unanswered == Unanswered::Dialled { JoinBlocker::Address } else { JoinBlocker::None };
+        let dials = self.dial_status();
         let links = self.links();
-        let unlinked = || {
-            links
-                .peers
-                .targets()
-                .filter(|target| target.phase != DialPhase::Local && !links.is_connected(target))
-        };
-        let was_linked =
-            |name: &String| links.peers.known().get(name).is_some_and(|known_peer| known_peer.link_count > 0);
-        let unreached = unlinked().filter(|target| !target.name.as_ref().is_some_and(was_linked));
         // A peer may briefly reject a new host while it still has a link to the previous incarnation with that name.
-        let has_untried_peer = is_starting && unlinked().any(|target| is_empty || target.failure.is_none());
+        let has_untried_peer =
+            is_starting && links.unlinked().any(|target| is_empty || target.failure.is_none());
         // `targets` omits the silent addresses of a host name as soon as one responds, even if that one is this host.
         let has_untried_address = lacks_donor
             && links
@@ -162,17 +129,8 @@ impl<H: Deref<Target = Hub>> HostContext for H {
             .any(|member| member.state == MemberState::Here && !links.live.contains_key(&member.name));
         // A seed that is joining itself can finish its comparison before it has named the members with the data.
         let awaits_member_list = lacks_member_list && !links.live.is_empty();
-        DialStatus {
-            unreached: unreached.map(|target| target.name.as_ref().unwrap_or(&target.host).clone()).collect(),
-            unlinked: unlinked().filter_map(|target| target.name.clone()).filter(was_linked).collect(),
-            awaits_addresses: unanswered != Unanswered::None,
-            may_reach_addresses: unanswered != Unanswered::None && self.has_new_unlisted_link(&links),
-            blocker: dial_blocker.max(root_blocker),
-            lists_itself: self.lists_itself(&links),
-            awaits_root,
-            awaits_peers: has_untried_peer || has_untried_address || awaits_member || awaits_member_list,
-            is_rejected: links.is_rejected(),
-        }
+        let awaits_peers = has_untried_peer || has_untried_address || awaits_member || awaits_member_list;
+        DialStatus { awaits_peers, ..dials }
     }
 
     fn silence(&self, member: &str) -> Option<Duration> {
@@ -188,12 +146,12 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn name_of(&self, key: &Key) -> Option<String> {
-        let name = self.documents.name_of(key)?;
-        self.documents.contains(key).then_some(name)
+        let name = self.host.documents.name_of(key)?;
+        self.host.documents.contains(key).then_some(name)
     }
 
     fn has(&self, name: &str) -> bool {
-        self.documents.contains(&Hub::key_of(self, name))
+        self.host.documents.contains(&Hub::key_of(self, name))
     }
 
     fn state_hash_of(&self, name: &str) -> Option<u64> {
@@ -201,6 +159,6 @@ impl<H: Deref<Target = Hub>> HostContext for H {
     }
 
     fn document_count(&self) -> usize {
-        self.documents.len()
+        self.host.documents.len()
     }
 }

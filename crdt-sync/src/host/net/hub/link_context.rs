@@ -16,6 +16,7 @@ use crate::net::document::reentrancy::ReentrancyGuard;
 use crate::net::env;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::proto::machine::Machine;
 use crate::proto::names::Key;
 use crate::proto::{Now, PeerId};
@@ -61,6 +62,13 @@ impl Hub {
         });
     }
 
+    /// Requests that the peers send a document before others.
+    pub(crate) fn expedite(&self, name: &str) {
+        if !name.is_empty() {
+            self.each_link(|link| policy::expedite(&mut self.link_context(link), name));
+        }
+    }
+
     /// Returns the early data of a loaded document, unless a deletion of it is in progress.
     fn early_data(&self, name: &str) -> Option<Vec<u8>> {
         let document = self.find(name).filter(|document| !document.is_deletion_pending())?;
@@ -70,7 +78,7 @@ impl Hub {
     /// Applies the access rule to all substreams again.
     pub(crate) fn recheck_access(&self) {
         self.each_link(|link| {
-            let substreams = link.substreams.mux().substreams();
+            let substreams = link.named.mux().substreams();
             for (name, substream) in substreams {
                 if self.substream_access(link, &name) != substream.access {
                     self.release(link, &name, CloseReason::Absent);
@@ -89,8 +97,8 @@ impl Hub {
 
     /// Closes a substream, and ignores any further data that the peer sends on it.
     pub(crate) fn release(&self, link: &Link, name: &str, reason: CloseReason<'_>) {
-        let substream = link.substreams.mux().release(name, reason);
-        link.substreams.wake.notify_one();
+        let substream = link.named.mux().release(name, reason);
+        link.named.wake.notify_one();
         if let Some(substream) = substream {
             substream.document.detach(self, substream.peer);
         }
@@ -99,7 +107,7 @@ impl Hub {
     /// Disconnects all engines, because the link is gone.
     pub(crate) fn end_substreams(&self, link: &Link) {
         self.keep_backlog(link);
-        let substreams = link.substreams.mux().reset();
+        let substreams = link.named.mux().reset();
         for substream in &substreams {
             substream.document.detach(self, substream.peer);
         }
@@ -110,20 +118,20 @@ impl LinkContext for HubLink<'_> {
     type Peer = Arc<Substream>;
 
     fn mux<R>(&mut self, change: impl FnOnce(&mut Mux<Self::Peer>) -> R) -> R {
-        let mut mux = self.link.substreams.mux();
+        let mut mux = self.link.named.mux();
         let result = change(&mut mux);
         if mux.has_frames() {
-            self.link.substreams.wake.notify_one();
+            self.link.named.wake.notify_one();
         }
         result
     }
 
     fn backlog<R>(&mut self, change: impl FnOnce(&mut Backlog) -> R) -> R {
-        change(&mut self.link.substreams.backlog.lock())
+        change(&mut self.link.named.backlog.lock())
     }
 
     fn tombstones<R>(&self, read: impl FnOnce(&Tombstones) -> R) -> R {
-        read(&self.hub.tombstones.lock())
+        read(&self.hub.host.tombstones.lock())
     }
 
     fn may_see(&self, name: &str) -> bool {
@@ -134,7 +142,7 @@ impl LinkContext for HubLink<'_> {
         let mut found = false;
         self.hub.each_link(|link| {
             if !found && link.peer != self.link.peer && self.hub.may_see(&link.name, name) {
-                found = test(&link.substreams.mux(), &link.substreams.backlog.lock());
+                found = test(&link.named.mux(), &link.named.backlog.lock());
             }
         });
         found
@@ -157,7 +165,7 @@ impl LinkContext for HubLink<'_> {
     }
 
     fn name_of(&self, key: &Key) -> Option<String> {
-        self.hub.documents.name_of(key)
+        self.hub.host.documents.name_of(key)
     }
 
     fn digests(&self, keys: RangeInclusive<Key>) -> Vec<Digest> {
@@ -173,7 +181,7 @@ impl LinkContext for HubLink<'_> {
     }
 
     fn loaded(&self) -> Vec<String> {
-        self.hub.documents.loaded().iter().map(|document| document.name.clone()).collect()
+        self.hub.host.documents.loaded().iter().map(|document| document.name.clone()).collect()
     }
 
     fn watch(&mut self, name: &str) {

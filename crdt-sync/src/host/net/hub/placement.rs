@@ -11,31 +11,31 @@ use crate::proto::Placement;
 impl Hub {
     /// Returns whether the placement assigns `name` to this host.
     pub(crate) fn holds(&self, name: &str) -> bool {
-        self.placement.holds(&self.name, name)
+        self.host.placement.holds(&self.name, name)
     }
 
     /// Returns whether the placement allows a substream.
     pub(crate) fn allows_substream(&self, link: &Link, name: &str) -> bool {
-        let has_document = !self.holds(name) && self.documents.contains(&self.key_of(name));
-        let mux = link.substreams.mux();
-        self.placement.completeness.read().allows_substream(&link.name, &mux.notes, name, has_document)
+        let has_document = !self.holds(name) && self.host.documents.contains(&self.key_of(name));
+        let mux = link.named.mux();
+        self.host.placement.completeness.read().allows_substream(&link.name, &mux.notes, name, has_document)
     }
 
     /// Replaces the placement, and reconnects if it has changed.
     pub(crate) fn set_placement(&self, placement: Placement) {
-        let is_new = self.placement.completeness.write().set_placement(placement);
+        let is_new = self.host.placement.completeness.write().set_placement(placement);
         if is_new {
             tracing::info!(node = %self.name, "placement changed");
             // Earlier comparisons skipped the names that were not assigned to the peer, so they must be repeated.
             self.each_link(|link| {
                 link.close(Close::Redundant, "the placement has changed");
-                link.substreams.backlog.lock().restart();
+                link.named.backlog.lock().restart();
             });
-            for backlog in self.offline_backlogs.lock().values_mut() {
+            for backlog in self.host.offline_backlogs.lock().values_mut() {
                 backlog.restart();
             }
-            self.placement.changed.notify_one();
-            self.placement.needs_review.notify_one();
+            self.host.placement.changed.notify_one();
+            self.needs_review.notify_one();
             self.retry_now();
         }
     }

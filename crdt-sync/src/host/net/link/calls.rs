@@ -36,8 +36,8 @@ pub struct IncomingCall {
 impl IncomingCall {
     /// Sends the response. An empty one means [`CallError::NotDelivered`].
     pub fn respond(self, response: &[u8]) {
-        self.link.substreams.mux().send_response(self.number, response);
-        self.link.substreams.wake.notify_one();
+        self.link.named.mux().send_response(self.number, response);
+        self.link.named.wake.notify_one();
     }
 }
 
@@ -49,14 +49,14 @@ impl Link {
         if timeout_at(deadline, self.is_alive()).await != Ok(true) {
             return Err(CallError::NotDelivered);
         }
-        let number = self.calls.next_number.fetch_add(1, Ordering::Relaxed);
+        let number = self.named.calls.next_number.fetch_add(1, Ordering::Relaxed);
         let (sender, response) = oneshot::channel();
-        self.calls.pending.lock().insert(number, sender);
-        if !self.substreams.mux().send_request(number, request) {
-            self.calls.pending.lock().remove(&number);
+        self.named.calls.pending.lock().insert(number, sender);
+        if !self.named.mux().send_request(number, request) {
+            self.named.calls.pending.lock().remove(&number);
             return Err(CallError::NotDelivered);
         }
-        self.substreams.wake.notify_one();
+        self.named.wake.notify_one();
         let response = tokio::select! {
             biased;
             response = timeout_at(deadline, response) => response.ok().and_then(Result::ok),
@@ -70,13 +70,13 @@ impl Link {
 
     async fn is_alive(&self) -> bool {
         let asked_at = env::instant();
-        let _probing = self.calls.probing.lock().await;
-        let alive_at = *self.calls.alive_at.lock();
+        let _probing = self.named.calls.probing.lock().await;
+        let alive_at = *self.named.calls.alive_at.lock();
         if alive_at.is_none_or(|at| at + self.connection.rtt() * ALIVE_ROUND_TRIPS < asked_at) {
             if !self.probe().await {
                 return false;
             }
-            *self.calls.alive_at.lock() = Some(env::instant());
+            *self.named.calls.alive_at.lock() = Some(env::instant());
         }
         self.connection.close_reason().is_none()
     }

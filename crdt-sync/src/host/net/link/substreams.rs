@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
 use quinn::Connection;
 use tokio::sync::Notify;
 
+use super::open_calls::Calls;
 use crate::host::net::document::access::Access;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::mux::{CloseReason, Mux, SubstreamParams};
@@ -26,8 +27,7 @@ pub(crate) struct Substreams {
     /// Lock order: `mux`, then `backlog`.
     pub(crate) backlog: Mutex<Backlog>,
     pub(crate) wake: Notify,
-    /// Bytes that the stream has not accepted yet.
-    pub(crate) queued_bytes: AtomicUsize,
+    pub(crate) calls: Calls,
     /// Whether a task will open deferred substreams.
     pub(crate) is_resuming: AtomicBool,
     /// The number of the peer's latest pending *sync* request, or 0.
@@ -61,7 +61,7 @@ impl Substreams {
             mux: Mutex::new(Mux::new(dialled, keeps_all, max_frame)),
             backlog: Mutex::default(),
             wake: Notify::new(),
-            queued_bytes: AtomicUsize::new(0),
+            calls: Calls::default(),
             is_resuming: AtomicBool::new(false),
             pending_sync: AtomicU64::new(0),
             loading: tokio::sync::Mutex::default(),

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use crate::host::net::document::factory::{DocumentFactory, Entry};
 use crate::host::net::document::summary::ScanResult;
 use crate::host::proto::multidoc::eviction::named_config;
-use crate::net::document::typed::{DocumentFactory, Entry};
 use crate::net::env::{self, spawn_blocking};
 use crate::net::hub::Hub;
 use crate::proto::machine::Machine;
@@ -24,20 +24,20 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Restores the persisted counts of unchanged documents. If that fails, all documents are rescanned.
 pub(crate) async fn restore_summaries(hub: &Hub) {
-    let Some(summaries) = hub.documents.summaries.get() else { return };
+    let Some(summaries) = hub.host.documents.summaries.get() else { return };
     let Some(Ok(rows)) = hub.store_handle.with(|store| store.summaries()).await else { return };
     for (name, row) in rows {
-        if let Some(summary) = summaries.decode(&row, hub.documents.value_check.get().is_some()) {
-            hub.documents.restore_summary(hub.key_of(&name), summary);
+        if let Some(summary) = summaries.decode(&row, hub.host.documents.value_check.get().is_some()) {
+            hub.host.documents.restore_summary(hub.key_of(&name), summary);
         }
     }
 }
 
 /// Stores the summaries of the loaded documents, after their last commit.
 pub(crate) async fn save_all(hub: &Arc<Hub>) {
-    if hub.documents.summaries.get().is_some() {
-        for document in hub.documents.loaded() {
-            hub.documents.summarize(&hub.key_of(&document.name));
+    if hub.host.documents.summaries.get().is_some() {
+        for document in hub.host.documents.loaded() {
+            hub.host.documents.summarize(&hub.key_of(&document.name));
         }
         save(hub).await;
     }
@@ -50,9 +50,9 @@ async fn save(hub: &Arc<Hub>) {
 
 /// Writes the unsaved summaries of the documents that still exist. It blocks.
 fn commit_summaries(hub: &Hub, store: &mut dyn Store) {
-    let Some(summaries) = hub.documents.summaries.get() else { return };
+    let Some(summaries) = hub.host.documents.summaries.get() else { return };
     let mut rows = std::mem::take(&mut *summaries.unsaved.lock());
-    rows.retain(|name, _| hub.documents.contains(&hub.key_of(name)));
+    rows.retain(|name, _| hub.host.documents.contains(&hub.key_of(name)));
     if !rows.is_empty() {
         // The summaries are only a cache. After an error, the next incarnation rescans these documents.
         let _ = store.commit_summaries(&rows);
@@ -63,24 +63,24 @@ fn commit_summaries(hub: &Hub, store: &mut dyn Store) {
 pub(crate) async fn count_conflicts(hub: Arc<Hub>, make: DocumentFactory) {
     let mut last_save = env::instant();
     loop {
-        while let Some((key, name, info)) = hub.documents.next_uncounted() {
+        while let Some((key, name, info)) = hub.host.documents.next_uncounted() {
             let started_at = env::instant();
             // A document that cannot be read as this type counts as conflict-free.
             let unknown = ScanResult { open_conflicts: 0, has_value: true, is_partial: false };
             let found = count(&hub, name, info.is_struct, make).await.unwrap_or(unknown);
-            hub.documents.record_count(key, info, found);
+            hub.host.documents.record_count(key, info, found);
             sleep(started_at.elapsed() * THROTTLE_FACTOR).await;
             if last_save.elapsed() >= SAVE_INTERVAL {
                 save(&hub).await;
                 last_save = env::instant();
             }
         }
-        let has_rows = hub.documents.summaries.get().is_some_and(|all| !all.unsaved.lock().is_empty());
+        let has_rows = hub.host.documents.summaries.get().is_some_and(|all| !all.unsaved.lock().is_empty());
         let until_save = SAVE_INTERVAL.saturating_sub(last_save.elapsed());
         if !has_rows {
-            hub.documents.summary_work.notified().await;
+            hub.host.documents.summary_work.notified().await;
         } else if until_save.is_zero()
-            || timeout(until_save, hub.documents.summary_work.notified()).await.is_err()
+            || timeout(until_save, hub.host.documents.summary_work.notified()).await.is_err()
         {
             save(&hub).await;
             last_save = env::instant();
@@ -103,10 +103,14 @@ fn count_in_copy(hub: &Hub, copy: &Entry, stored: Stored, now: Now) -> Option<Sc
     copy.loaded.conflicts.request_search();
     copy.typed.examine_conflicts();
     let mut has_value = true;
-    if let Some(check) = hub.documents.value_check.get() {
+    if let Some(check) = hub.host.documents.value_check.get() {
         check(&*copy.typed, &mut |found| has_value = found);
     }
-    hub.documents.summaries.get()?.record(&copy.loaded, &*copy.typed, hub.documents.value_check.get());
+    hub.host.documents.summaries.get()?.record(
+        &copy.loaded,
+        &*copy.typed,
+        hub.host.documents.value_check.get(),
+    );
     let is_partial = copy.loaded.read(Machine::has_old_fragment);
     Some(ScanResult { open_conflicts: copy.loaded.conflicts.counts().open, has_value, is_partial })
 }

@@ -16,6 +16,7 @@ use crate::net::env::BoxFuture;
 use crate::net::error::NodeError;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::proto::machine::Machine;
 
 /// Decides under the lock of the engine whether to delete a document, and marks it as deleted if so.
@@ -78,13 +79,13 @@ pub(crate) fn expire_creation<'a>(
 /// Checks that the local clock is not behind, so that the host can set an expiry time.
 pub(crate) fn check_clock(hub: &Hub) -> Result<(), DeleteError> {
     let now = hub.now();
-    if hub.tombstones.lock().is_behind(now) { Err(DeleteError::ClockBehind) } else { Ok(()) }
+    if hub.host.tombstones.lock().is_behind(now) { Err(DeleteError::ClockBehind) } else { Ok(()) }
 }
 
 /// Returns the members that keep no tombstones, as far as this host knows.
 pub(crate) fn old_members(hub: &Hub) -> Vec<String> {
     let mut names = hub.read(Machine::present_members);
-    let tombstones = hub.tombstones.lock();
+    let tombstones = hub.host.tombstones.lock();
     if !tombstones.is_enabled() {
         return vec![hub.name.clone()];
     }
@@ -108,13 +109,13 @@ fn check_allowed(hub: &Hub, name: &str) -> Result<(), DeleteError> {
 /// Responds to a *sync* request once all tombstones are stored. At most one task per link waits for the store.
 pub(crate) fn respond_to_sync(hub: &Arc<Hub>, link: &Arc<Link>, number: u64) {
     // If a task is already running, it picks up the new number.
-    if number == 0 || link.substreams.pending_sync.swap(number, Ordering::SeqCst) != 0 {
+    if number == 0 || link.named.pending_sync.swap(number, Ordering::SeqCst) != 0 {
         return;
     }
     let mut host = Driver(hub.clone());
     let link = link.clone();
     spawn(hub, async move {
-        let sync = &link.substreams.pending_sync;
+        let sync = &link.named.pending_sync;
         let mut number = number;
         loop {
             expiry::ack_sync(&mut host, link.peer.0, number).await;

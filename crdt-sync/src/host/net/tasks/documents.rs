@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::persist::deletions;
+use crate::host::net::document::factory::{DocumentFactory, Entry};
 use crate::host::net::error::OpenError;
 use crate::host::proto::multidoc::eviction::{Capacity, admit, is_full_for_peers, named_config};
 use crate::host::proto::multidoc::mux::{CloseReason, MAX_NAME, SubstreamParams};
@@ -15,11 +16,12 @@ use crate::host::proto::replica_hosts::lookup::is_awaited;
 use crate::net::document::effects::Urgency;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::is_volatile;
-use crate::net::document::typed::{AnyDocument, DocumentFactory, Entry};
+use crate::net::document::typed::AnyDocument;
 use crate::net::env;
 use crate::net::env::BoxFuture;
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
+use crate::net::seam::HostLayer;
 use crate::net::status::store_health::Health;
 use crate::net::tasks::timers;
 use crate::proto::RecoverError;
@@ -39,7 +41,7 @@ pub(crate) fn open<'a>(
     hub.boxed(async move {
         check_name(name)?;
         hub.check_running()?;
-        if hub.evicts_members {
+        if hub.host.evicts_members {
             return Err(OpenError::EvictsMembers);
         }
         if !hub.store_of(name).supports_named {
@@ -48,17 +50,17 @@ pub(crate) fn open<'a>(
         if let Some(document) = find_open(hub, name) {
             return Ok(document);
         }
-        let loading = hub.documents.loading.lock().await;
+        let loading = hub.host.documents.loading.lock().await;
         // Check again, because another task may have loaded the document while this one waited for the lock.
         if let Some(document) = find_open(hub, name) {
             return Ok(document);
         }
-        if !hub.holds(name) && !hub.documents.contains(&hub.key_of(name)) {
+        if !hub.holds(name) && !hub.host.documents.contains(&hub.key_of(name)) {
             return Err(OpenError::Elsewhere { name: name.to_owned() });
         }
         check_room(hub, name)?;
         unload_untyped(hub, name).await?;
-        let is_draft = as_draft && !hub.documents.contains(&hub.key_of(name));
+        let is_draft = as_draft && !hub.host.documents.contains(&hub.key_of(name));
         let _in_use = load(hub, name, (make, false), is_draft).await?;
         let document = find_open(hub, name).ok_or(OpenError::Host(NodeError::Stopped))?;
         drop(loading);
@@ -71,9 +73,12 @@ pub(crate) fn open<'a>(
 fn check_room(hub: &Hub, name: &str) -> Result<(), OpenError> {
     let budget = hub.net.awake_bytes;
     // Stored documents get more room, so that reads continue after new documents have used up the budget.
-    let limit =
-        if hub.documents.contains(&hub.key_of(name)) { budget.saturating_add(budget / 4) } else { budget };
-    if hub.documents.bytes() <= limit || is_volatile(name) {
+    let limit = if hub.host.documents.contains(&hub.key_of(name)) {
+        budget.saturating_add(budget / 4)
+    } else {
+        budget
+    };
+    if hub.host.documents.bytes() <= limit || is_volatile(name) {
         return Ok(());
     }
     match hub.store_health.health() {
@@ -88,7 +93,7 @@ pub(super) fn check_name(name: &str) -> Result<(), OpenError> {
 
 /// Returns a document that is loaded with its type.
 fn find_open(hub: &Hub, name: &str) -> Option<Opened> {
-    let (guard, typed) = hub.documents.find_typed(&hub.key_of(name))?;
+    let (guard, typed) = hub.host.documents.find_typed(&hub.key_of(name))?;
     if guard.is_deletion_pending() {
         // The caller then takes the loading lock, which waits for the deletion to finish.
         return None;
@@ -99,7 +104,7 @@ fn find_open(hub: &Hub, name: &str) -> Option<Opened> {
 
 /// Evicts a document that is loaded untyped, so that it can be reloaded with its type.
 async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
-    if !hub.documents.is_untyped(&hub.key_of(name)) {
+    if !hub.host.documents.is_untyped(&hub.key_of(name)) {
         return Ok(());
     }
     let key = hub.key_of(name);
@@ -108,10 +113,10 @@ async fn unload_untyped(hub: &Hub, name: &str) -> Result<(), OpenError> {
         let state = document.read(Machine::state_hash);
         hub.each_link(|link| hub.release(link, name, CloseReason::Idle(state)));
         document.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
-        hub.dirty.add(&document, Urgency::Urgent);
+        hub.host.dirty.add(&document, Urgency::Urgent);
         hub.track(&document);
         drop(document);
-        if hub.documents.evict(&key) {
+        if hub.host.documents.evict(&key) {
             break;
         }
         if started_at.elapsed() > hub.net.drain_timeout {
@@ -140,7 +145,7 @@ pub(crate) async fn find_or_load(
     if let Some(document) = hub.find(name) {
         return Ok(document);
     }
-    let _loading = hub.documents.loading.lock().await;
+    let _loading = hub.host.documents.loading.lock().await;
     if let Some(document) = hub.find(name) {
         return Ok(document);
     }
@@ -148,12 +153,12 @@ pub(crate) async fn find_or_load(
         return Err(CloseReason::Later);
     }
     let key = hub.key_of(name);
-    let keeps_all = hub.keeps_all && hub.holds(name);
-    let is_full =
-        is_full_for_peers(hub.documents.bytes(), hub.net.awake_bytes, || hub.documents.bytes_for_peers())
-            && !is_awaited(&mut &**hub, name);
-    let capacity = Capacity { keeps_all, documents: hub.documents.len(), is_full };
-    admit(hub.documents.contains(&key), capacity)?;
+    let keeps_all = hub.host.keeps_all && hub.holds(name);
+    let is_full = is_full_for_peers(hub.host.documents.bytes(), hub.net.awake_bytes, || {
+        hub.host.documents.bytes_for_peers()
+    }) && !is_awaited(&mut &**hub, name);
+    let capacity = Capacity { keeps_all, documents: hub.host.documents.len(), is_full };
+    admit(hub.host.documents.contains(&key), capacity)?;
     load_any(hub, name, peer_params.is_struct).await.map_err(|error| {
         hub.log_not_loaded(name, &error);
         CloseReason::Absent
@@ -168,11 +173,17 @@ pub(super) async fn load_any(
     is_struct: bool,
 ) -> Result<DocumentGuard, OpenError> {
     let key = hub.key_of(name);
-    let attempt =
-        || load(hub, name, (hub.documents.factory_for(&key, is_struct), hub.documents.assumes_type()), false);
+    let attempt = || {
+        load(
+            hub,
+            name,
+            (hub.host.documents.factory_for(&key, is_struct), hub.host.documents.assumes_type()),
+            false,
+        )
+    };
     match attempt().await {
         // The data may not match the assumed type, so retry once untyped.
-        Err(OpenError::Recover { .. }) if hub.documents.record_type_mismatch(key) => attempt().await,
+        Err(OpenError::Recover { .. }) if hub.host.documents.record_type_mismatch(key) => attempt().await,
         loaded => loaded,
     }
 }
@@ -187,8 +198,8 @@ async fn load(
     let key = hub.key_of(name);
     let config = hub.read(|engine| named_config(engine.config()));
     let entry = make(name, config, hub.now()).map_err(|error| recover_error(name, error.into()))?;
-    entry.loaded.weight.is_hot.store(hub.documents.was_just_evicted(&key), Ordering::Relaxed);
-    let parked = hub.documents.take_parked(&key);
+    entry.loaded.named.weight.is_hot.store(hub.host.documents.was_just_evicted(&key), Ordering::Relaxed);
+    let parked = hub.host.documents.take_parked(&key);
     let entry = if needs_store(hub, &key, &entry) {
         let task_hub = hub.clone();
         let load = move |store: &mut dyn Store| recover(&task_hub, &entry, store, parked).map(|()| entry);
@@ -196,13 +207,13 @@ async fn load(
     } else {
         recover(hub, &entry, &mut MemoryStore::default(), parked).map(|()| entry)?
     };
-    *entry.loaded.tracked_updates.lock() = entry.loaded.read(|engine| engine.vector().len());
+    *entry.loaded.named.tracked_updates.lock() = entry.loaded.read(|engine| engine.vector().len());
     timers::start(hub, &entry.loaded, Arc::downgrade(&entry.typed));
     entry.loaded.waits.blocks_in_place.store(hub.net.block_in_place, Ordering::Relaxed);
-    entry.loaded.is_type_assumed.store(is_assumed, Ordering::Relaxed);
-    entry.loaded.is_draft.store(is_draft, Ordering::Release);
+    entry.loaded.named.is_type_assumed.store(is_assumed, Ordering::Relaxed);
+    entry.loaded.named.is_draft.store(is_draft, Ordering::Release);
     let document = DocumentGuard::new(entry.loaded.clone());
-    hub.documents.insert(key, entry);
+    hub.host.documents.insert(key, entry);
     if hub.reclaims_rights.load(Ordering::SeqCst) {
         document.input(hub, |engine, now| engine.escrow_mut().reclaim_rights(now));
     }
@@ -212,16 +223,16 @@ async fn load(
     if hub.is_stopped() && document.read(|engine| engine.escrow().may_have_stock()) {
         document.input(hub, |engine, now| engine.escrow_mut().begin_shutdown(now));
     }
-    hub.documents_changed.notify_one();
+    hub.host.documents_changed.notify_one();
     Ok(document)
 }
 
 /// Returns whether the store may have data for a document, or must record this incarnation for it. Otherwise loading
 /// skips the store, and need not wait for a running commit.
 fn needs_store(hub: &Hub, key: &Key, entry: &Entry) -> bool {
-    hub.documents.contains(key)
-        || hub.documents.has_forgotten.load(Ordering::SeqCst)
-        || hub.tombstones.lock().contains(key)
+    hub.host.documents.contains(key)
+        || hub.host.documents.has_forgotten.load(Ordering::SeqCst)
+        || hub.host.tombstones.lock().contains(key)
         || entry.loaded.read(Machine::has_rights)
 }
 
@@ -232,9 +243,9 @@ pub(crate) fn forget<'a>(hub: &'a Arc<Hub>, name: &'a str) -> BoxFuture<'a, Resu
         hub.check_running()?;
         give_up_rights(hub, name).await?;
         let key = hub.key_of(name);
-        let _loading = hub.documents.loading.lock().await;
-        let existed = hub.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
-        hub.documents.has_forgotten.store(true, Ordering::SeqCst);
+        let _loading = hub.host.documents.loading.lock().await;
+        let existed = hub.host.documents.remove(&key).ok_or(OpenError::InUse { name: name.to_owned() })?;
+        hub.host.documents.has_forgotten.store(true, Ordering::SeqCst);
         hub.stop_replicating(name);
         let owned_name = name.to_owned();
         match hub.store_of(name).with(move |store| store.forget_document(&owned_name)).await {
@@ -256,7 +267,7 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
     if document.has_handles() {
         return Err(OpenError::InUse { name: name.to_owned() });
     }
-    if hub.documents.is_untyped(&hub.key_of(name)) {
+    if hub.host.documents.is_untyped(&hub.key_of(name)) {
         return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
     hub.open_substreams(name);
@@ -280,7 +291,7 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
 
 /// Returns whether this host may hold escrow rights in a document that is loaded untyped.
 pub(super) async fn has_untyped_rights(hub: &Hub, name: &str) -> bool {
-    if !hub.documents.is_untyped(&hub.key_of(name)) {
+    if !hub.host.documents.is_untyped(&hub.key_of(name)) {
         return false;
     }
     // Only documents with escrow rights have a list of incarnations.

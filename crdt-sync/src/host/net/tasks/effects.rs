@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::OwnedMutexGuard;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::documents;
@@ -18,20 +17,20 @@ use crate::host::proto::multidoc::mux::{CloseReason, SubstreamParams};
 use crate::host::proto::multidoc::policy::LinkContext;
 use crate::host::proto::replica_hosts::completeness::HISTORY_KEY;
 use crate::host::proto::tasks::effects::{HostEffects, Outcome};
-use crate::host::proto::tasks::links::TICK;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::Loaded;
 use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::net::status::store_health::Health;
 use crate::net::status::warnings::Warning;
+use crate::net::tasks::shutdown::survivors;
 use crate::net::tasks::wait::POLL_INTERVAL;
-use crate::net::tasks::wait::within;
-use crate::proto::drain::is_flushed;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::names::Key;
+use crate::proto::readiness::TICK;
 use crate::proto::{Now, Placement, Token};
 
 /// How many times to try removing a document while other tasks release it.
@@ -70,15 +69,15 @@ impl HostEffects for Driver {
                 self.log_not_loaded(document, &error)
             }
             Outcome::Leaving(count, awaited) => {
-                *self.placement.awaited_hosts.lock() = awaited;
-                self.placement.pending_handoffs.store(count, Ordering::Relaxed);
+                *self.host.placement.awaited_hosts.lock() = awaited;
+                self.host.placement.pending_handoffs.store(count, Ordering::Relaxed);
             }
             _ => {}
         }
     }
 
     async fn lock(&self) -> Self::Lock {
-        self.documents.loading.clone().lock_owned().await
+        self.host.documents.loading.clone().lock_owned().await
     }
 
     fn retired(&self) -> Arc<NameSet> {
@@ -94,7 +93,7 @@ impl HostEffects for Driver {
     }
 
     fn links(&self) -> Vec<Arc<Link>> {
-        self.0.links().live.values().cloned().collect()
+        self.live_links()
     }
 
     fn peer<'a>(&'a self, link: &'a Arc<Link>) -> &'a String {
@@ -106,24 +105,17 @@ impl HostEffects for Driver {
     }
 
     fn each_disconnected(&mut self, mut each: impl FnMut(&Self, &String, &mut Backlog)) {
-        for (peer, backlog) in self.offline_backlogs.lock().iter_mut() {
+        for (peer, backlog) in self.host.offline_backlogs.lock().iter_mut() {
             each(self, peer, backlog);
         }
     }
 
     async fn unresponsive_peers(&self, limit: Duration) -> Vec<String> {
-        let mut probes = JoinSet::new();
-        for link in self.links() {
-            probes.spawn(async move {
-                let is_alive = within(limit, link.probe()).await == Some(true);
-                if is_alive { None } else { Some(link.name.clone()) }
-            });
-        }
-        probes.join_all().await.into_iter().flatten().collect()
+        survivors::unresponsive_peers(self, limit).await
     }
 
     fn names(&self) -> Vec<String> {
-        self.documents.names()
+        self.host.documents.names()
     }
 
     fn loaded(&self) -> Vec<DocumentGuard> {
@@ -135,7 +127,7 @@ impl HostEffects for Driver {
     }
 
     async fn find_or_load(&mut self, name: &str) -> Result<DocumentGuard, CloseReason<'static>> {
-        let exists = || self.documents.contains(&self.key_of(name));
+        let exists = || self.host.documents.contains(&self.key_of(name));
         documents::find_or_load(&self.0, name, SubstreamParams::default(), exists).await
     }
 
@@ -149,7 +141,7 @@ impl HostEffects for Driver {
     fn may_match(&self, name: &str, fits: fn(&Machine) -> bool) -> bool {
         let key = self.key_of(name);
         let config = self.0.read(|engine| named_config(engine.config()));
-        self.documents.factory_for(&key, true)(name, config, self.now())
+        self.host.documents.factory_for(&key, true)(name, config, self.now())
             .is_ok_and(|empty| empty.loaded.read(fits))
     }
 
@@ -175,26 +167,26 @@ impl HostEffects for Driver {
     }
 
     fn suspend(&self, document: &DocumentGuard) {
-        document.is_suspended.store(true, Ordering::SeqCst);
+        document.named.is_suspended.store(true, Ordering::SeqCst);
     }
 
     fn bury(&self, document: &DocumentGuard, test: impl FnOnce(&Machine, bool) -> bool) -> bool {
         let engine = document.write_lock(&document.engine);
-        if test(&*engine, document.has_handles() || document.is_draft.load(Ordering::Acquire)) {
+        if test(&*engine, document.has_handles() || document.named.is_draft.load(Ordering::Acquire)) {
             document.mark_deleted();
         }
-        document.is_suspended.store(false, Ordering::SeqCst);
+        document.named.is_suspended.store(false, Ordering::SeqCst);
         document.is_deleted()
     }
 
     fn remove(&mut self, name: &str) -> bool {
-        self.documents.remove(&self.key_of(name)) == Some(true)
+        self.host.documents.remove(&self.key_of(name)) == Some(true)
     }
 
     async fn forget_volatile(&self, name: &str) {
         if is_volatile(name) {
             let name = name.to_owned();
-            self.volatile_store.with(move |store| store.forget_document(&name)).await;
+            self.host.volatile_store.with(move |store| store.forget_document(&name)).await;
         }
     }
 
@@ -209,13 +201,13 @@ impl HostEffects for Driver {
         let is_same = |current: &Loaded| {
             std::ptr::eq(current, &raw const *loaded)
                 && current.open_count() == opened
-                && self.placement.is_current(placement)
+                && self.host.placement.is_current(placement)
                 && current.try_read(Duration::ZERO, test) == Some(true)
         };
         drop(document);
         for _ in 0..REMOVE_ATTEMPTS {
-            if self.documents.remove_unused(&self.key_of(&name), is_same) {
-                self.documents.has_forgotten.store(true, Ordering::SeqCst);
+            if self.host.documents.remove_unused(&self.key_of(&name), is_same) {
+                self.host.documents.has_forgotten.store(true, Ordering::SeqCst);
                 self.stop_replicating(&name);
                 match self.store_of(&name).with(move |store| store.forget_document(&name)).await {
                     // The next incarnation finds the document, and hands it off again.
@@ -230,7 +222,7 @@ impl HostEffects for Driver {
                             );
                         }
                     }
-                    _ => _ = self.tombstones.removed.fetch_add(1, Ordering::Relaxed),
+                    _ => _ = self.host.tombstones.removed.fetch_add(1, Ordering::Relaxed),
                 }
                 return Ok(());
             }
@@ -241,14 +233,14 @@ impl HostEffects for Driver {
 
     fn save_tombstone(&mut self, key: Key, name: Option<&str>, is_dropped: bool) {
         match name.filter(|name| !is_volatile(name)) {
-            Some(name) if !is_dropped => self.tombstones.save_deadline(key, name),
-            removed => self.tombstones.save(key, removed),
+            Some(name) if !is_dropped => self.host.tombstones.save_deadline(key, name),
+            removed => self.host.tombstones.save(key, removed),
         }
-        self.dirty.wake();
+        self.host.dirty.wake();
     }
 
     fn save_history(&mut self, row: Option<Vec<u8>>) {
-        self.tombstones.unsaved().tombstones.insert(HISTORY_KEY, row);
+        self.host.tombstones.unsaved().tombstones.insert(HISTORY_KEY, row);
     }
 
     async fn has_untyped_rights(&self, name: &str) -> bool {
@@ -262,10 +254,7 @@ impl HostEffects for Driver {
 
     async fn flushed(&self, document: &DocumentGuard) -> bool {
         document.wait_flushed(self).await;
-        if document.is_root() {
-            // Backlogs do not track the root document, so wait for its replication here.
-            document.wait_replicated(self).await;
-        }
+
         true
     }
 
@@ -281,52 +270,5 @@ impl HostEffects for Driver {
     async fn confirm_store(&mut self) -> bool {
         matches!(self.store_health.health(), Health::Healthy)
             && self.store_handle.with(|store| store.confirm().is_ok()).await == Some(true)
-    }
-}
-
-impl Loaded {
-    /// Waits until the document [is flushed](is_flushed).
-    pub(crate) async fn wait_flushed(&self, hub: &Hub) {
-        let mut progress = self.progress();
-        let mut flushed_at = None;
-        loop {
-            progress.mark_unchanged();
-            // The root also waits for the membership list, which is in the same file. Named documents can still write
-            // theirs after the host terminates.
-            let needs_roster = self.is_root() && hub.store_handle.is_configured;
-            let (updates, is_stored, is_flushed) = self.read(|engine| {
-                let updates = engine.status().updates;
-                let is_stored = engine.is_drained_to_store() && (!needs_roster || engine.is_roster_stored());
-                (updates, is_stored, is_flushed(engine))
-            });
-            if !is_stored && flushed_at != Some(updates) {
-                // Force a commit for each new update count, because transferring escrow rights may have added an
-                // update.
-                flushed_at = Some(updates);
-                self.input(hub, |engine, now| engine.flush_store(&engine.token(), now));
-            }
-            if is_stored && is_flushed || self.is_deleted() || progress.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Waits until a peer has stored the updates that this node must hand off. Returns early if no peer has received
-    /// them.
-    pub(crate) async fn wait_replicated(&self, hub: &Hub) {
-        let mut progress = self.progress();
-        let token = self.read(Machine::applied_to_drain);
-        if token.updates().is_empty() {
-            return;
-        }
-        self.input(hub, |engine, now| engine.ask_to_save(&token, now));
-        loop {
-            progress.mark_unchanged();
-            let awaits_copy =
-                self.read(|engine| engine.replicas_covering(&token) == 0 && engine.is_received(&token));
-            if !awaits_copy || progress.changed().await.is_err() {
-                return;
-            }
-        }
     }
 }

@@ -36,22 +36,22 @@ pub(crate) async fn sweep(hub: Arc<Hub>) {
     let mut hub = Driver(hub);
     let mut last_members = None;
     loop {
-        if hub.documents.loaded_len() == 0 {
-            hub.documents_changed.notified().await;
+        if hub.host.documents.loaded_len() == 0 {
+            hub.host.documents_changed.notified().await;
             sleep(SWEEP_INTERVAL).await;
         }
         let view = hub.view();
         let members = Some((view.cache_key(), hub.0.read(|engine| engine.retired().len())));
         if hub.is_full() {
-            for document in victims(&hub).iter().filter_map(|key| hub.documents.find(key)) {
-                document.wake_trigger.fire();
+            for document in victims(&hub).iter().filter_map(|key| hub.host.documents.find(key)) {
+                document.named.wake_trigger.fire();
             }
         }
         // A membership change can affect any document, so it wakes all dormant ones.
-        let active = hub.documents.wake(members != last_members);
+        let active = hub.host.documents.wake(members != last_members);
         last_members = members;
         for key in &active {
-            let Some(document) = hub.documents.find(key) else { continue };
+            let Some(document) = hub.host.documents.find(key) else { continue };
             document.measure();
             idle::update_replica_hosts(&mut hub, &view, &document);
             evict_if_idle(&mut hub, document, rest_after);
@@ -66,18 +66,18 @@ pub(crate) async fn sweep(hub: Arc<Hub>) {
 #[inline(never)]
 pub(crate) fn enforce_memory_budget<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> BoxFuture<'a, ()> {
     hub.boxed(async move {
-        let mut eviction = hub.documents.eviction.lock().await;
+        let mut eviction = hub.host.documents.eviction.lock().await;
         // Process two entries for each one added, so that the queue shrinks.
         for _ in 0..2 {
             let Some(key) = eviction.unmeasured.pop_front() else { break };
-            match hub.documents.find(&key) {
+            match hub.host.documents.find(&key) {
                 Some(document) if document.has_handles() => eviction.unmeasured.push_back(key),
                 Some(document) => document.measure(),
                 None => {}
             }
         }
         eviction.unmeasured.push_back(hub.key_of(opened));
-        if !eviction.overflow.is_due(hub.documents.bytes(), hub.net.awake_bytes) {
+        if !eviction.overflow.is_due(hub.host.documents.bytes(), hub.net.awake_bytes) {
             return;
         }
         let mut driver = Driver(hub.clone());
@@ -94,43 +94,43 @@ pub(crate) fn enforce_memory_budget<'a>(hub: &'a Arc<Hub>, opened: &'a str) -> B
             }
             sleep(Duration::from_millis(backoff_ms)).await;
         }
-        eviction.overflow.remaining = hub.documents.bytes();
+        eviction.overflow.remaining = hub.host.documents.bytes();
     })
 }
 
 fn victims(hub: &Hub) -> Vec<Key> {
-    let mut candidates = hub.documents.eviction_candidates();
+    let mut candidates = hub.host.documents.eviction_candidates();
     // Unstored documents must stay while the store fails. As the oldest ones, they would shield all others.
     if hub.store_health.health() != Health::Healthy {
         candidates.retain(|(_, key, _)| {
-            hub.documents.find(key).is_some_and(|found| found.read(Machine::is_stored))
+            hub.host.documents.find(key).is_some_and(|found| found.read(Machine::is_stored))
         });
     }
-    Overflow::victims(candidates, hub.documents.bytes(), hub.net.awake_bytes)
+    Overflow::victims(candidates, hub.host.documents.bytes(), hub.net.awake_bytes)
 }
 
 /// Evicts a document without handles immediately, or else requests urgent local and remote commits. Returns whether a
 /// retry may succeed.
 fn try_evict_now(hub: &mut Driver, key: &Key) -> bool {
-    let Some(document) = hub.documents.find(key).filter(|document| !document.has_handles()) else {
+    let Some(document) = hub.host.documents.find(key).filter(|document| !document.has_handles()) else {
         return false;
     };
     evict_if_idle(hub, document, Duration::ZERO);
-    let Some(document) = hub.documents.find(key) else { return false };
+    let Some(document) = hub.host.documents.find(key) else { return false };
     // Mark it as recently used, so that the next round picks other victims.
-    document.weight.touch();
+    document.named.weight.touch();
     document.input(hub, |engine, now| {
         engine.flush_store(&engine.token(), now);
         engine.ask_to_save(&engine.token(), now);
     });
-    if !document.is_draft.load(Ordering::Acquire) && document.is_dirty.load(Ordering::Acquire) {
-        hub.dirty.add(&document, Urgency::Urgent);
+    if !document.named.is_draft.load(Ordering::Acquire) && document.named.is_dirty.load(Ordering::Acquire) {
+        hub.host.dirty.add(&document, Urgency::Urgent);
     }
     !hub.store_handle.is_volatile
 }
 
 fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration) {
-    document.wake_trigger.arm();
+    document.named.wake_trigger.arm();
     let name = document.name.as_str();
     let (usage, matched_hash) = idle::sweep(hub, &document, |hub| Usage {
         idle: document.idle_time(),
@@ -149,23 +149,23 @@ fn evict_if_idle(hub: &mut Driver, document: DocumentGuard, rest_after: Duration
         document.record_match(state);
     }
     let key = hub.key_of(name);
-    let is_draft = document.is_draft.load(Ordering::Acquire);
+    let is_draft = document.named.is_draft.load(Ordering::Acquire);
     if !is_draft
         && !usage.evicts()
         && let Some(dormant) = as_dormant(hub, &document, &usage)
     {
-        hub.documents.suspend(&key, dormant);
+        hub.host.documents.suspend(&key, dormant);
     }
     let can_evict = usage.evicts() && document.read(Machine::can_evict);
-    hub.documents.note_partial(key, document.read(Machine::has_old_fragment));
+    hub.host.documents.note_partial(key, document.read(Machine::has_old_fragment));
     drop(document);
     if is_draft && !usage.awaits_donor() {
-        hub.documents.discard_draft(&key);
+        hub.host.documents.discard_draft(&key);
     } else if usage.evicts() {
         if can_evict {
-            hub.documents.summarize(&key);
+            hub.host.documents.summarize(&key);
         }
-        hub.documents.evict(&key);
+        hub.host.documents.evict(&key);
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::host::net::document::factory::DocumentFactory;
 use crate::host::proto::multidoc::eviction::named_config;
 use crate::net::document::store::is_volatile;
-use crate::net::document::typed::{AnyDocument, DocumentFactory};
+use crate::net::document::typed::AnyDocument;
 use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
 use crate::proto::Stored;
@@ -37,7 +38,7 @@ pub(crate) fn contents(hub: &Hub, names: Vec<String>) -> BoxFuture<'_, Vec<Optio
 
 /// Returns a document's name and metadata, if it is evicted to the host's main store.
 fn find_in_store(hub: &Hub, name: String) -> Option<(String, DocumentInfo)> {
-    let info = hub.documents.evicted_info(&hub.key_of(&name))?;
+    let info = hub.host.documents.evicted_info(&hub.key_of(&name))?;
     // Volatile documents are in a separate in-memory store.
     (!is_volatile(&name)).then_some((name, info))
 }
@@ -77,7 +78,7 @@ impl Content {
         hub.check_running().ok()?;
         let key = hub.key_of(&self.name);
         // After a change or deletion, the bytes may be stale, or belong to an unfinished commit or to another document.
-        if hub.documents.evicted_info(&key) != Some(self.info) || hub.is_expired(&key) {
+        if hub.host.documents.evicted_info(&key) != Some(self.info) || hub.is_expired(&key) {
             return None;
         }
         let now = hub.now();

@@ -27,7 +27,8 @@ struct ShrinkScheduler {
 impl ShrinkScheduler {
     /// Call it about once a second.
     async fn tick(&mut self, hub: &Hub) {
-        let before = std::mem::replace(&mut self.removed, hub.tombstones.removed.load(Ordering::Relaxed));
+        let before =
+            std::mem::replace(&mut self.removed, hub.host.tombstones.removed.load(Ordering::Relaxed));
         self.busy_ticks += u32::from(self.removed != before);
         if self.busy_ticks > 0 && (self.removed == before || self.busy_ticks >= MAX_BUSY_TICKS) {
             persist::deletions::shrink(hub).await;
@@ -80,10 +81,10 @@ async fn report_expired(hub: &Hub) {
     let changed = std::mem::take(&mut *hub.update_expired());
     for key in changed {
         // Every tombstone change holds this lock, so the saved row is the latest.
-        let _loading = hub.documents.loading.lock().await;
-        if let Some(name) = hub.documents.name_of(&key) {
-            hub.tombstones.save_deadline(key, &name);
-            hub.dirty.wake();
+        let _loading = hub.host.documents.loading.lock().await;
+        if let Some(name) = hub.host.documents.name_of(&key) {
+            hub.host.tombstones.save_deadline(key, &name);
+            hub.host.dirty.wake();
         }
     }
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::evicted::{MAX_READ_BYTES, bytes_of};
 use super::persist;
+use crate::host::net::document::factory::DocumentFactory;
 use crate::host::proto::multidoc::eviction::named_config;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::panic_error;
-use crate::net::document::typed::{AnyDocument, DocumentFactory};
+use crate::net::document::typed::AnyDocument;
 use crate::net::env::{self, BoxFuture, spawn_blocking};
 use crate::net::error::NodeError;
 use crate::net::hub::Hub;
@@ -98,7 +99,7 @@ pub(crate) fn rows<'a>(
         let mut rows = Vec::new();
         let mut commits = hub.store_handle.last_change.subscribe();
         let mut ended = hub.ended();
-        let _expedite = (!wait.is_zero()).then(|| hub.dirty.expedite());
+        let _expedite = (!wait.is_zero()).then(|| hub.host.dirty.expedite());
         let (position, has_more) = loop {
             hub.check_running()?;
             let list =
@@ -162,12 +163,12 @@ async fn is_expired_or_deleted(hub: &Hub, name: &str) -> bool {
     if hub.is_expired(&key) {
         return true;
     }
-    if hub.tombstones.hash(&key) == 0 || !hub.placement.completeness.read().holds(name) {
+    if hub.host.tombstones.hash(&key) == 0 || !hub.host.placement.completeness.read().holds(name) {
         return false;
     }
     // A deletion holds this lock from clearing the expiry time until the document is removed.
-    let _loading = hub.documents.loading.lock().await;
-    !hub.documents.contains(&key)
+    let _loading = hub.host.documents.loading.lock().await;
+    !hub.host.documents.contains(&key)
 }
 
 async fn read_changes(hub: &Hub, after: u64, limit: usize) -> Result<StoredChanges, FeedError> {

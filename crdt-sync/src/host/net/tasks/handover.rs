@@ -24,11 +24,11 @@ pub(crate) async fn run(hub: Arc<Hub>, history: Vec<u8>) {
     loop {
         let next = task.poll(&mut host).await;
         if next == NextPoll::Soon {
-            host.placement.pending_handoffs.store(task.leaving.len(), Ordering::Relaxed);
+            host.host.placement.pending_handoffs.store(task.leaving.len(), Ordering::Relaxed);
             sleep(POLL_INTERVAL).await;
         } else {
             let limit = if next == NextPoll::AfterBackoff { backoff } else { Duration::MAX };
-            let has_changed = within(limit, host.placement.changed.notified()).await.is_some();
+            let has_changed = within(limit, host.host.placement.changed.notified()).await.is_some();
             backoff = if has_changed { MIN_BACKOFF } else { MAX_BACKOFF.min(backoff * 2) };
         }
     }

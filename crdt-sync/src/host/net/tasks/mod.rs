@@ -13,6 +13,10 @@
 //! - `named_stream`: sends and receives the frames of named documents
 //! - `evict`: closes idle substreams and evicts documents
 //! - `stock`: rebalances, hands off and reclaims escrow rights
+//! - `shutdown`: graceful shutdown
+//! - `status`: the sums over all documents
+//! - `readiness`: the health checks
+//! - `startup`: recovers the tables, and spawns the tasks
 
 pub(crate) mod count_conflicts;
 pub(crate) mod deletions;
@@ -26,4 +30,8 @@ pub(crate) mod handover;
 pub(crate) mod keepers;
 pub(crate) mod named_stream;
 pub(crate) mod persist;
+pub(crate) mod readiness;
+pub(crate) mod shutdown;
+pub(crate) mod startup;
+pub(crate) mod status;
 pub(crate) mod stock;

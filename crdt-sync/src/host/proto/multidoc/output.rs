@@ -3,9 +3,6 @@
 use super::mux::{Next, wrap_frame};
 use super::policy::{LinkContext, tombstone_report};
 
-/// The size of a frame if the engine can choose it: about 500 small updates. A receiver applies them in a
-/// millisecond under its lock.
-pub(crate) const FRAME_BYTES: usize = 16 << 10;
 /// The bytes that a document may send in one turn, not counting the turn's last frame.
 const TURN_BYTES: usize = 1 << 10;
 

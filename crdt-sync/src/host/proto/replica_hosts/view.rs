@@ -26,8 +26,7 @@ use crate::proto::membership::list::MemberState;
 use crate::proto::membership::name_set::{NameSet, hash};
 use crate::proto::readiness::dials::DialStatus;
 use crate::proto::readiness::state::Silent;
-#[cfg(feature = "quic")]
-use crate::proto::readiness::status_note::JoinBlocker;
+
 use crate::proto::readiness::status_note::{StatusNote, Trust};
 
 /// Above this many departed members, a view lists only those with known flags. They have no data, and a fleet leaves thousands.
@@ -238,12 +237,6 @@ impl ClusterView {
         host.input(name, |engine, now| engine.set_replica_hosts(participants, now));
     }
 
-    /// Returns whether a linked member waits neither for an address nor for data.
-    #[cfg(feature = "quic")]
-    pub(crate) fn has_unblocked_peer(&self) -> bool {
-        self.links().any(|(_, link)| link.trust().is_some_and(|theirs| theirs.blocker == JoinBlocker::None))
-    }
-
     /// Returns whether each member has announced [`MemberFlags::GUARANTEES`], and can be linked for a stability round.
     pub(crate) fn all_support_guarantees(&self) -> bool {
         // A configured peer that never starts must not disable the guarantees. It does while a member has not announced
@@ -320,12 +313,6 @@ impl ClusterView {
 
     pub(crate) fn links(&self) -> impl Iterator<Item = (&String, &LinkState)> {
         self.members.iter().filter_map(|(name, member)| Some((name, member.link.as_ref()?)))
-    }
-
-    /// Returns whether a linked member has announced that it is complete.
-    #[cfg(feature = "quic")]
-    pub(crate) fn has_complete_peer(&self) -> bool {
-        self.links().any(|(_, link)| link.trust().is_some_and(|theirs| theirs.is_complete))
     }
 
     /// Returns the linked members that are [held back](crate::proto::readiness::origin), or were so during their last comparison.

@@ -105,15 +105,12 @@ impl<H: HostEffects> Drain<H> {
     pub(crate) async fn flush(&mut self, host: &mut H) -> bool {
         self.rights_left = self.handover.take().map_or(self.rights_left, EscrowHandover::end);
         let unflushed = self.unflushed.get_or_insert_with(|| {
-            let documents = host.loaded();
+            let mut documents = host.loaded();
+            // The node drains its root document itself.
+            documents.retain(|document| !document.as_ref().is_empty());
+            // Flush all documents now, so that a slow peer of one document does not delay the others' durability.
             for document in &documents {
-                host.drive(document, |engine, now| {
-                    engine.leave(now);
-                    // Flush all documents now, so that a slow peer of one document does not delay the others'
-                    // durability.
-                    engine.flush_store(&engine.token(), now);
-                    engine.ask_to_save(&engine.token(), now);
-                });
+                host.drive(document, Machine::begin_drain);
             }
             documents
         });
@@ -139,6 +136,11 @@ impl<H: HostEffects> Drain<H> {
             }
         }
         !is_waiting && !has_offers
+    }
+
+    #[cfg(feature = "sim")]
+    pub(crate) fn is_flushing(&self) -> bool {
+        self.unflushed.is_some()
     }
 
     /// Stops tracking the data that a linked or disconnected peer has stored. Copies on retired peers do not count.
@@ -231,7 +233,7 @@ impl<H: HostEffects> Drain<H> {
 /// A peer that keeps only some documents is in no backlog and no engine before its response. Yet it may want these updates.
 fn awaits_response<H: HostEffects>(host: &mut H, document: &H::Document) -> bool {
     let name = document.as_ref();
-    if name.is_empty() || host.is_deleted(document) || host.read(document, is_received) {
+    if host.is_deleted(document) || host.read(document, is_received) {
         return false;
     }
     host.links().iter().any(|link| {

@@ -12,11 +12,7 @@ use crate::host::proto::replica_hosts::review::{Review, record_horizon, review};
 use crate::proto::error::PeerError;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
-
-/// The longest interval between reviews.
-pub(crate) const TICK: Duration = Duration::from_secs(1);
-/// With fewer peers than this, a host passes on each new member at once.
-pub(crate) const FEW_PEERS: usize = 9;
+use crate::proto::readiness::{FEW_PEERS, TICK};
 
 /// Reviews the links, gossips new members, and records in the store that the host has become ready, complete or admitted.
 #[derive(Clone, Copy, Debug, Default)]

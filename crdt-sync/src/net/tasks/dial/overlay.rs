@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::net::env::{self, jitter};
 use crate::net::hub::Hub;
 use crate::net::link::connection::Link;
+use crate::net::seam::HostLayer;
 use crate::net::transport::link_error::Close;
 use crate::proto::backoff::Backoff;
 use crate::proto::machine::Machine;
@@ -55,8 +56,8 @@ impl OverlayMaintenance {
     /// other would otherwise become ready as a new cluster.
     fn search_donor(&mut self, hub: &Hub) -> Option<Duration> {
         let age = hub.started.elapsed();
-        let awaits_root = hub.placement.join.lock().is_waiting();
-        let is_joining = awaits_root || hub.placement.completeness.read().bootstrap.started_empty();
+        let awaits_root = hub.join.lock().is_waiting();
+        let is_joining = awaits_root || hub.standing().started_empty;
         if !is_joining || age >= hub.net.handshake_timeout {
             return None;
         }

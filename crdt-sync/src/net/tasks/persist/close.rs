@@ -1,16 +1,14 @@
 //! A host's final commits. They must work without a task, because an abort waits for none.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use crate::host::net::tasks::persist::deletions;
 use crate::net::document::loaded::Loaded;
-use crate::net::document::store::is_volatile;
 use crate::net::hub::Hub;
+use crate::net::seam::HostLayer;
 use crate::proto::Batch;
 use crate::proto::machine::Machine;
-use crate::store::{DocumentInfo, NamedBatch, Store, StoreError, inherit};
+use crate::store::{Store, StoreError, inherit};
 
 /// Calls [`close`] if an abort or a borrowed runtime cancels the task of the store.
 pub(super) struct CloseGuard(Option<Arc<Hub>>);
@@ -54,7 +52,7 @@ impl Drop for CloseGuard {
 pub(super) fn close(hub: &Hub) {
     hub.store_handle.close(|store| {
         if hub.store_handle.is_configured
-            && let Err(error) = write_root(hub, store).and_then(|()| write_named(hub, store))
+            && let Err(error) = write_root(hub, store).and_then(|()| hub.write_last(store))
         {
             tracing::error!(
                 node = %hub.name,
@@ -75,34 +73,9 @@ fn write_root(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn write_named(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
-    deletions::commit(hub, store)?;
-    let mut documents = hub.documents.loaded();
-    documents.retain(|it| !is_volatile(&it.name) && !it.is_draft.load(Ordering::Acquire) && !it.is_deleted());
-    for document in &documents {
-        prepare(hub, document, store);
-    }
-    loop {
-        let mut batches = Vec::new();
-        documents.retain(|document| {
-            let Some((batch, state)) = next_batch(hub, document) else { return false };
-            let info = DocumentInfo::new(state, document.is_struct);
-            batches.push(NamedBatch::new(document.name.clone(), info, batch));
-            true
-        });
-        if batches.is_empty() {
-            return Ok(());
-        }
-        store.commit_documents(&batches)?;
-        for document in &documents {
-            confirm(hub, document);
-        }
-    }
-}
-
 /// Makes an engine resubmit a batch whose task was cancelled (I20). Also records this incarnation in the store, if it
 /// has just acquired escrow rights.
-fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
+pub(crate) fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
     let engine: &mut Machine = &mut *document.engine.write();
     engine.persist_failed(hub.now());
     if engine.escrow().needs_id_registration()
@@ -118,7 +91,7 @@ fn prepare(hub: &Hub, document: &Loaded, store: &mut dyn Store) {
 }
 
 /// Returns the next batch, with the state hash if that batch completes the stored state, or else 0.
-fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
+pub(crate) fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
     let engine: &mut Machine = &mut *document.engine.write();
     let is_roster_only = document.is_root() && !hub.has_root;
     let mut batch = if is_roster_only { engine.poll_roster() } else { engine.poll_persist() }?;
@@ -126,7 +99,7 @@ fn next_batch(hub: &Hub, document: &Loaded) -> Option<(Batch, u64)> {
     Some((batch, engine.hash_in_flight().unwrap_or(0)))
 }
 
-fn confirm(hub: &Hub, document: &Loaded) {
+pub(crate) fn confirm(hub: &Hub, document: &Loaded) {
     Machine::persisted(&mut *document.engine.write(), hub.now());
     document.notify_progress();
 }

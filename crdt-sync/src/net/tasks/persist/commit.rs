@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::net::document::effects::Urgency;
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::loaded::{Loaded, WriteLock};
 use crate::net::document::store::{is_volatile, panic_error};
 use crate::net::hub::Hub;
+use crate::net::seam::{HostLayer, Need};
 use crate::net::status::notice::Notice;
 use crate::net::status::store_health::Health;
 use crate::net::status::warnings::Warning;
@@ -111,7 +111,7 @@ pub(crate) async fn commit(
         let result = write(store);
         for document in documents {
             if report_result(&task_hub, &document, result.is_ok()).is_err() {
-                task_hub.dirty.add(&document, Urgency::Urgent);
+                task_hub.request(&document, Need::Commit);
             }
         }
         result

@@ -8,7 +8,7 @@
 //! - `root`: the root document and the membership list
 
 pub(crate) mod checkpoint;
-mod close;
+pub(crate) mod close;
 pub(crate) mod commit;
 pub(crate) mod data_loss;
 pub(in crate::net) mod root;

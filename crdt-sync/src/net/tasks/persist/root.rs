@@ -23,13 +23,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::close::{CloseGuard, close};
 use super::commit::{RETRY_BACKOFF, commit, next_batch};
 use super::roster;
-use crate::host::net::tasks::count_conflicts;
-use crate::host::net::tasks::persist::{deletions, named};
+use super::{checkpoint, data_loss};
 use crate::net::document::guard::DocumentGuard;
 use crate::net::env::{self, jitter, spawn_blocking};
 use crate::net::error::StartError;
 use crate::net::hub::Hub;
 use crate::net::replicated::SharedMachine;
+use crate::net::seam::HostLayer;
 use crate::net::status::store_health::STORE_STALL_TIMEOUT;
 use crate::proto::Now;
 use crate::proto::machine::Machine;
@@ -78,11 +78,15 @@ async fn write_and_close(hub: &Arc<Hub>) -> Result<(), JoinError> {
             write_root(hub, &commits).await;
         }
     };
-    tokio::join!(root_writer, named::run(hub, &commits));
-
-    // These steps need the open store.
-    count_conflicts::save_all(hub).await;
-    deletions::shrink(hub).await;
+    let upkeep = async {
+        tokio::select! {
+            () = hub.write_documents(&commits, hub.ended()) => {}
+            () = checkpoint::run(hub, &commits) => {}
+            () = data_loss::watch(hub) => {}
+        }
+    };
+    tokio::join!(root_writer, upkeep);
+    hub.prepare_close().await;
 
     let hub = hub.clone();
     spawn_blocking(move || close(&hub)).await

@@ -12,12 +12,12 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::host::net::tasks::effects::Driver;
-use crate::host::proto::tasks::effects::HostEffects;
 use crate::net::hub::Hub;
 use crate::net::link::connection::PROBE_TIMEOUT;
+use crate::net::seam::HostLayer;
 use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::net::tasks::wait::within;
 use crate::proto::drain::is_received;
@@ -90,7 +90,7 @@ pub(super) async fn bypass_silent_peers(hub: &Arc<Hub>) -> Infallible {
 /// Returns `false` while a responsive peer lacks data, because further links would compete with it for a slow uplink.
 async fn awaits_only_silent_peers(hub: &Arc<Hub>) -> bool {
     let silent = silent_peers(hub).await;
-    let mut responsive = Driver(hub.clone()).links();
+    let mut responsive = hub.live_links();
     responsive.retain(|link| !silent.contains(&link.name));
     !silent.is_empty()
         && hub.read(|engine| responsive.iter().all(|link| engine.is_drained_to_peer(link.peer)))
@@ -100,11 +100,23 @@ async fn awaits_only_silent_peers(hub: &Arc<Hub>) -> bool {
 pub(super) async fn silent_peers(hub: &Arc<Hub>) -> Vec<String> {
     let mut margin = Duration::ZERO;
     hub.each_link(|link| margin = margin.max(link.activity.timeout_margin()));
-    Driver(hub.clone()).unresponsive_peers(MAX_SILENCE + margin.min(PROBE_TIMEOUT)).await
+    unresponsive_peers(hub, MAX_SILENCE + margin.min(PROBE_TIMEOUT)).await
+}
+
+/// Pings all peers, and returns the names of those that do not respond in time.
+pub(crate) async fn unresponsive_peers(hub: &Hub, limit: Duration) -> Vec<String> {
+    let mut probes = JoinSet::new();
+    for link in hub.live_links() {
+        probes.spawn(async move {
+            let is_alive = within(limit, link.probe()).await == Some(true);
+            if is_alive { None } else { Some(link.name.clone()) }
+        });
+    }
+    probes.join_all().await.into_iter().flatten().collect()
 }
 
 fn has_only_root(hub: &Hub) -> bool {
-    hub.has_root && hub.documents.len() == 0
+    hub.has_root && !hub.has_named_documents()
 }
 
 /// Returns whether the node has a link, is making one, or has yet to try a listed address.

@@ -11,9 +11,9 @@ use crate::store::{Store, StoreError};
 
 /// Commits all pending deletions. Concurrent calls share a transaction.
 pub(crate) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
-    let _guard = hub.tombstones.commit_lock.lock().await;
-    let is_saved = hub.tombstones.unsaved().tombstones.is_empty();
-    if is_saved && hub.tombstones.batches_in_flight.load(Ordering::SeqCst) == 0 {
+    let _guard = hub.host.tombstones.commit_lock.lock().await;
+    let is_saved = hub.host.tombstones.unsaved().tombstones.is_empty();
+    if is_saved && hub.host.tombstones.batches_in_flight.load(Ordering::SeqCst) == 0 {
         return Ok(());
     }
     let task_hub = hub.clone();
@@ -27,16 +27,16 @@ pub(crate) async fn write(hub: &Arc<Hub>) -> Result<(), StoreError> {
 pub(crate) fn remove_predecessor(hub: &Hub, store: &mut dyn Store, name: &str) -> Result<(), StoreError> {
     if is_volatile(name) {
         // The deletion may have been cancelled before it removed the content.
-        let is_new = !hub.documents.contains(&hub.key_of(name));
+        let is_new = !hub.host.documents.contains(&hub.key_of(name));
         return if is_new { store.forget_document(name) } else { Ok(()) };
     }
-    let is_waiting = hub.tombstones.unsaved().documents.contains(name);
+    let is_waiting = hub.host.tombstones.unsaved().documents.contains(name);
     if is_waiting { commit(hub, store) } else { Ok(()) }
 }
 
 /// Reclaims the disk space of deleted documents.
 pub(crate) async fn shrink(hub: &Hub) {
-    if hub.tombstones.removed.load(Ordering::Relaxed) > 0
+    if hub.host.tombstones.removed.load(Ordering::Relaxed) > 0
         && let Some(Err(error)) = hub.store_handle.with(|store| store.shrink()).await
         && let Some(count) = hub.warnings.admit(Warning::StoreNotCompacted, ())
     {
@@ -46,7 +46,7 @@ pub(crate) async fn shrink(hub: &Hub) {
 
 /// Commits the pending deletions, and requeues them on failure. It blocks.
 pub(crate) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
-    let tombstones = &hub.tombstones;
+    let tombstones = &hub.host.tombstones;
     tombstones.batches_in_flight.fetch_add(1, Ordering::SeqCst);
     let mut batch = std::mem::take(&mut *tombstones.unsaved());
     let written = if batch.tombstones.is_empty() { Ok(()) } else { store.commit_deletions(&batch) };
@@ -60,7 +60,7 @@ pub(crate) fn commit(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError>
         batch.deadlines.append(&mut unsaved.deadlines);
         *unsaved = batch;
         drop(unsaved);
-        hub.dirty.wake();
+        hub.host.dirty.wake();
     }
     tombstones.batches_in_flight.fetch_sub(1, Ordering::SeqCst);
     written

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use super::deletions;
@@ -12,8 +12,9 @@ use crate::net::document::guard::DocumentGuard;
 use crate::net::document::store::is_volatile;
 use crate::net::env::jitter;
 use crate::net::hub::Hub;
+use crate::net::seam::HostLayer;
+use crate::net::tasks::persist::close;
 use crate::net::tasks::persist::commit::{RETRY_BACKOFF, commit, next_batch};
-use crate::net::tasks::persist::{checkpoint, data_loss};
 use crate::proto::Batch;
 use crate::store::{DocumentInfo, NamedBatch, Store, StoreError};
 
@@ -23,22 +24,12 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 /// The retry delay when all remaining dirty documents are locked.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Runs the commit loop, checkpoints and data loss checks until the host stops. The writers of all documents notify
-/// `commits`.
-pub(crate) async fn run(hub: &Arc<Hub>, commits: &Notify) {
-    tokio::select! {
-        () = write_until_end(hub, commits) => {}
-        () = checkpoint::run(hub, commits) => {}
-        () = data_loss::watch(hub) => {}
-    }
-}
-
-async fn write_until_end(hub: &Arc<Hub>, commits: &Notify) {
-    let mut ended = hub.ended();
+/// Runs the commit loop until the host has `ended`.
+pub(crate) async fn run(hub: &Arc<Hub>, commits: &Notify, mut ended: watch::Receiver<bool>) {
     let mut backoff = RETRY_BACKOFF;
     loop {
         tokio::select! {
-            () = hub.dirty.wait_until_due(hub.store_handle.max_batch_delay) => {}
+            () = hub.host.dirty.wait_until_due(hub.store_handle.max_batch_delay) => {}
             _ = ended.wait_for(|ended| *ended) => {}
         }
         // Write before checking for shutdown, so that earlier changes are not left behind.
@@ -64,15 +55,15 @@ async fn write(hub: &Arc<Hub>, commits: &Notify) -> Result<(), StoreError> {
         let mut volatile = Vec::new();
         let mut bytes = 0;
         let mut has_requeued = false;
-        let names = hub.dirty.take();
+        let names = hub.host.dirty.take();
         let deleted = deletions::write(hub).await;
         for name in names {
             let Some(document) = hub.find(&name) else { continue };
-            document.is_dirty.store(false, Ordering::Release);
+            document.named.is_dirty.store(false, Ordering::Release);
             let next = if bytes > MAX_BATCH_BYTES { None } else { next_batch(hub, &document).await.ok() };
             // The batch is full, or the document is busy.
             let Some(next) = next else {
-                hub.dirty.requeue(name);
+                hub.host.dirty.requeue(name);
                 has_requeued = true;
                 continue;
             };
@@ -121,4 +112,32 @@ fn commit_current(
 fn size(batch: &Batch) -> usize {
     let pieces = batch.snapshot.iter().flat_map(|snapshot| &snapshot.pieces).map(Vec::len);
     pieces.chain(batch.records.iter().map(|record| record.bytes.len())).sum()
+}
+
+/// Makes the final commits of all named documents. It blocks.
+pub(crate) fn write_last(hub: &Hub, store: &mut dyn Store) -> Result<(), StoreError> {
+    deletions::commit(hub, store)?;
+    let mut documents = hub.host.documents.loaded();
+    documents.retain(|it| {
+        !is_volatile(&it.name) && !it.named.is_draft.load(Ordering::Acquire) && !it.is_deleted()
+    });
+    for document in &documents {
+        close::prepare(hub, document, store);
+    }
+    loop {
+        let mut batches = Vec::new();
+        documents.retain(|document| {
+            let Some((batch, state)) = close::next_batch(hub, document) else { return false };
+            let info = DocumentInfo::new(state, document.is_struct);
+            batches.push(NamedBatch::new(document.name.clone(), info, batch));
+            true
+        });
+        if batches.is_empty() {
+            return Ok(());
+        }
+        store.commit_documents(&batches)?;
+        for document in &documents {
+            close::confirm(hub, document);
+        }
+    }
 }
