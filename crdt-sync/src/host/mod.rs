@@ -37,5 +37,5 @@ pub use self::proto::replica_hosts::lookup::{Dependence, Lookup};
 #[doc(hidden)]
 pub use self::proto::replica_hosts::owner::Owner;
 #[cfg(feature = "quic")]
-pub use crate::net::DrainReport;
+pub use crate::net::status::report::DrainReport;
 pub use crate::store::ChangeKind;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::status::store_health::Health;
 use super::tls::certs::CertError;
-use crate::proto::{ConfigError, PlacementError, RecoverError, RetireError, TryUpdateError, UpdateError};
+use crate::proto::{ConfigError, RecoverError, RetireError, TryUpdateError, UpdateError};
 use crate::store::StoreError;
 
 /// Why a node did not start. Nothing is left running.
@@ -24,8 +24,9 @@ pub enum StartError {
     #[error("{0}")]
     Config(#[from] ConfigError),
     /// The placement does not fit the other settings.
+    #[cfg(feature = "host")]
     #[error("{0}")]
-    Placement(#[from] PlacementError),
+    Placement(#[from] crate::proto::PlacementError),
     /// The certificate or key cannot be used, no peer that trusts the same authorities would ever accept it,
     /// or a peer is expected to have a name that no certificate can have. An expired certificate does not
     /// cause this error: [`Node::readiness`](crate::Node::readiness) reports it.

@@ -59,7 +59,10 @@ pub(crate) mod tls;
 pub(crate) mod transport;
 
 use self::seam::DocumentLayer;
+#[cfg(feature = "host")]
 use crate::host::net::layer;
+#[cfg(not(feature = "host"))]
+use crate::standalone::layer;
 
 pub use api::builder::Builder;
 pub use api::bulk::UpdateEachError;
@@ -83,7 +86,7 @@ pub use status::inbound::InboundStatus;
 pub use status::notice::Notice;
 pub use status::readiness::{Readiness, Reason};
 pub use status::report::{
-    Connections, DocumentCounts, DrainReport, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
+    Connections, DocumentCounts, KnownPeer, LinkState, LinkStatus, NodeStatus, Traffic,
 };
 pub use status::store_health::Health;
 #[cfg(fuzzing)]

@@ -86,5 +86,6 @@ pub use self::plan::{Act, Plan};
 pub use self::report::Report;
 #[doc(hidden)]
 pub use self::speed::LinkSpeed;
+#[cfg(feature = "host")]
 #[doc(hidden)]
 pub use crate::host::sim::{HostDisk, HostEvent, Hosts, HostsConfig, NameRecord};

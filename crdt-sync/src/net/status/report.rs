@@ -66,6 +66,7 @@ pub struct DocumentCounts {
 /// The result of [`Host::drain`](crate::Host::drain). Volatile documents do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(not(feature = "host"), expect(unreachable_pub, reason = "only a `Host` returns it"))]
 pub struct DrainReport {
     /// Whether no data exists only on this host. A host without other members and listed peers needs only its store.
     /// [`Host::shutdown`](crate::Host::shutdown) returns this value.

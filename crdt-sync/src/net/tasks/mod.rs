@@ -32,6 +32,6 @@ pub(crate) mod persist;
 pub(super) mod presence;
 pub(crate) mod readiness;
 pub(crate) mod shutdown;
-pub(super) mod stream;
+pub(crate) mod stream;
 pub(crate) mod timers;
 pub(crate) mod wait;

@@ -47,6 +47,16 @@ const LONG_LOCK_TIME: Duration = Duration::from_micros(150);
 /// With fewer calls than this between two large batches, the application is not the source of their data.
 const FEW_CALLS: u64 = 32;
 
+/// The largest number of bytes that a substream adds to a frame of its engine.
+const ENVELOPE_BYTES: usize = 16;
+/// The lower bound of the frame size limit, regardless of the engines' limit. Any tombstone fits in it.
+const MIN_FRAME_LIMIT: usize = 64 << 10;
+
+/// Returns the size of the longest frame on the second stream.
+pub(crate) fn second_frame_limit(hub: &Hub) -> usize {
+    MIN_FRAME_LIMIT.max(hub.max_frame + ENVELOPE_BYTES)
+}
+
 /// Serves a link until it ends, and reports the reason.
 pub(in crate::net) async fn run(hub: &Arc<Hub>, link: &Arc<Link>, send: SendStream, receive: RecvStream) {
     let span = tracing::info_span!("link", node = %hub.name, peer = %link.name);

@@ -5,7 +5,7 @@
 //! | | clause | failure that it prevents |
 //! |---|---|---|
 //! | 1 | its store has been ready before; a restored backup or a copy has not | a network fault keeps a cluster with all its data from restarting |
-//! | 2 | it has the data of a [complete](crate::host::proto::replica_hosts::bootstrap::Certainty) member | a stale address blocks each new pod |
+//! | 2 | it has the data of a [complete](crate::proto::readiness::state::Certainty) member | a stale address blocks each new pod |
 //! | 3 | every listed address has responded, it has the data that the linked members announced, and none of them is *held back* | new pods behind a blocked port become ready, and a deployment stops the others |
 //!
 //! The member's own address counts as a response, and a name without an address is silent. A member that is only on the roster

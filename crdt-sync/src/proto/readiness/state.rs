@@ -73,6 +73,18 @@ impl fmt::Display for Silent {
 
 impl std::error::Error for Silent {}
 
+/// How certain a host is that it has lost no data. The level never decreases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Certainty {
+    /// The store was empty or restored.
+    #[default]
+    Unknown,
+    /// For each placement rule, the host has received the data of one complete replica host, or of all hosts.
+    Joined,
+    /// The host also has the data of all devices, directly or from a complete host. An intact store starts here.
+    Complete,
+}
+
 /// How far a member has come since its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Standing {

@@ -6,6 +6,9 @@ use siphasher::sip::SipHasher24;
 
 use crate::proto::names::Key;
 
+/// A *want* with this key announces support for tombstones. A second key has the two times of its horizon. A host
+/// whose store keeps no tombstones sends none.
+pub(crate) const TOMBSTONES_KEY: Key = *b"takes tombstones";
 /// The key that marks a *want* as a status note.
 pub(crate) const STATUS_KEY: Key = *b"keeps documents ";
 

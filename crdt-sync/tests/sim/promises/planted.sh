@@ -34,7 +34,7 @@ path = "main.rs"
 
 [dependencies]
 crdt-core.workspace = true
-crdt-sync = { workspace = true, features = ["sim"] }
+crdt-sync = { workspace = true, features = ["host", "sim"] }
 END
 cat >>"$copy/crdt-core/src/lib.rs" <<'END'
 

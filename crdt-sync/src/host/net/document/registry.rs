@@ -23,7 +23,8 @@ use crate::net::document::typed::AnyDocument;
 use crate::net::env;
 use crate::net::status::readiness::Reason;
 use crate::net::status::totals::{IdleStats, Totals};
-use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::machine::Machine;
+use crate::proto::machine::named_documents::unloading::ParkedWriter;
 use crate::proto::names::{Key, key_of};
 use crate::store::DocumentInfo;
 

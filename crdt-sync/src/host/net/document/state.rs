@@ -15,7 +15,8 @@ use crate::net::env;
 use crate::net::seam::DocumentLayer;
 use crate::net::status::totals::{Totals, warnings_of};
 use crate::net::transport::link_error::LinkError;
-use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::machine::Machine;
+use crate::proto::machine::named_documents::unloading::ParkedWriter;
 use crate::proto::{Status, Token};
 
 /// Its locks are held only briefly, and never two at once.

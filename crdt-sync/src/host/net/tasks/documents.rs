@@ -26,7 +26,8 @@ use crate::net::status::store_health::Health;
 use crate::net::tasks::timers;
 use crate::proto::RecoverError;
 use crate::proto::drain::is_received;
-use crate::proto::machine::{Machine, ParkedWriter};
+use crate::proto::machine::Machine;
+use crate::proto::machine::named_documents::unloading::ParkedWriter;
 use crate::proto::names::Key;
 use crate::store::{MemoryStore, Store, StoreError, StoreFault, inherit};
 

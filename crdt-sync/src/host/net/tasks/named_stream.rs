@@ -25,15 +25,12 @@ use crate::net::env::jitter;
 use crate::net::hub::{Hub, spawn};
 use crate::net::link::connection::Link;
 use crate::net::seam::HostLayer;
+use crate::net::tasks::stream::second_frame_limit;
 use crate::net::transport::encoding::Encoding;
 use crate::net::transport::framing::{Batch, Sender};
 use crate::net::transport::link_error::{LinkError, sanitize};
 use crate::proto::config::FRAME_BYTES;
 
-/// The largest number of bytes that a substream adds to a frame of its engine.
-const ENVELOPE_BYTES: usize = 16;
-/// The lower bound of the frame size limit, regardless of the engines' limit. Any tombstone fits in it.
-const MIN_FRAME_LIMIT: usize = 64 << 10;
 /// The rejection message for a host without tombstones that has a copy of a deleted document.
 const DELETED: &str = "the document was deleted; give this host a store that keeps tombstones";
 
@@ -90,14 +87,7 @@ async fn read_substreams(hub: &Arc<Hub>, link: &Arc<Link>, mut receive: RecvStre
     let mut frame = Vec::new();
     loop {
         let on_progress = hub.progress_recorder(&link.activity.received);
-        encoding
-            .next_frame(
-                &mut receive,
-                MIN_FRAME_LIMIT.max(hub.max_frame + ENVELOPE_BYTES),
-                &mut frame,
-                on_progress,
-            )
-            .await?;
+        encoding.next_frame(&mut receive, second_frame_limit(hub), &mut frame, on_progress).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
         let action = policy::handle(&mut hub.link_context(link), &frame).map_err(LinkError::Protocol)?;
         if let Action::Apply(news) = &action {

@@ -25,7 +25,7 @@ use super::host_record::{AGREED, HostRecord, MAX_MEMBERS, MemberFlags, read_memb
 use super::tombstone::{NEVER, Tombstone};
 use crate::host::proto::digest::Digest;
 use crate::proto::error::{FrameError, PeerError};
-use crate::proto::machine::Lineage;
+use crate::proto::machine::named_documents::lineage::Lineage;
 use crate::proto::names::Key;
 use crate::proto::readiness::status_note::Times;
 use crate::proto::time::Now;

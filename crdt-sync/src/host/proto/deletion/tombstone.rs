@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use siphasher::sip::SipHasher24;
 
 use crate::proto::error::FrameError;
-use crate::proto::machine::Lineage;
+use crate::proto::machine::named_documents::lineage::Lineage;
 use crate::proto::wire::{Reader, Writer};
 
 /// The largest number of deletions in a record, and of concurrent deadlines.

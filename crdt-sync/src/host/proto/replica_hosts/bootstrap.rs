@@ -78,6 +78,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::proto::readiness::origin::StoreOrigin;
+use crate::proto::readiness::state::Certainty;
 use crate::proto::readiness::state::HostState;
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
@@ -112,18 +113,6 @@ pub(crate) struct Bootstrap {
     now: Duration,
     /// The end of the last process pause (C2).
     resumed: Option<Duration>,
-}
-
-/// How certain a host is that it has lost no data. The level never decreases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Certainty {
-    /// The store was empty or restored.
-    #[default]
-    Unknown,
-    /// For each placement rule, the host has received the data of one complete replica host, or of all hosts.
-    Joined,
-    /// The host also has the data of all devices, directly or from a complete host. An intact store starts here.
-    Complete,
 }
 
 /// The evidence that a host is not the first of its cluster. The level never decreases.

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::bootstrap::{Bootstrap, Certainty, Event};
+use super::bootstrap::{Bootstrap, Event};
 use crate::host::proto::multidoc::mux::notes::Notes;
 use crate::host::proto::placement::Placement;
 use crate::proto::names::Key;
 use crate::proto::readiness::origin::StoreOrigin;
+use crate::proto::readiness::state::Certainty;
 use crate::proto::readiness::state::HostState;
 use crate::proto::readiness::status_note::{JoinBlocker, Trust, prefix_hash};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bootstrap::{Certainty, Event, LinkSummary, Proof, Reachability};
+use super::bootstrap::{Event, LinkSummary, Proof, Reachability};
 use super::completeness::Completeness;
 use super::context::HostContext;
 use super::shares;
@@ -12,6 +12,7 @@ use crate::host::proto::deletion::{Horizon, HostRecord, MemberFlags};
 use crate::host::proto::placement::Placement;
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
+use crate::proto::readiness::state::Certainty;
 use crate::proto::readiness::state::HostState;
 use crate::proto::readiness::state::Silent;
 use crate::proto::readiness::status_note::Times;

@@ -6,12 +6,12 @@ use super::deletions;
 use super::effects::HostEffects;
 use crate::host::proto::deletion::HostRecord;
 use crate::host::proto::multidoc::policy::Metadata;
-use crate::host::proto::replica_hosts::bootstrap::Certainty;
 use crate::host::proto::replica_hosts::context::HostContext;
 use crate::host::proto::replica_hosts::review::{Review, record_horizon, review};
 use crate::proto::error::PeerError;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
+use crate::proto::readiness::state::Certainty;
 use crate::proto::readiness::{FEW_PEERS, TICK};
 
 /// Reviews the links, gossips new members, and records in the store that the host has become ready, complete or admitted.

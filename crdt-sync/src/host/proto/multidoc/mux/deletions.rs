@@ -10,10 +10,7 @@ use crate::host::proto::deletion::tombstone::Tombstone;
 use crate::host::proto::digest::Range;
 use crate::proto::error::PeerError;
 use crate::proto::names::Key;
-
-/// A *want* with this key announces support for tombstones. A second key has the two times of a [`Horizon`]. A host
-/// whose store keeps no tombstones sends none.
-const ANNOUNCEMENT: Key = *b"takes tombstones";
+use crate::proto::readiness::status_note::TOMBSTONES_KEY;
 
 /// The state of tombstone replication on one link.
 #[derive(Debug, Default)]
@@ -61,7 +58,7 @@ impl<P: Clone> Mux<P> {
     fn send_horizon(&mut self, ours: Horizon) {
         self.deletions.ours = Some(ours);
         let times = u128::from(ours.purged) << 64 | u128::from(ours.covered_ms);
-        self.send_express(&Frame::Want(vec![ANNOUNCEMENT, times.to_be_bytes()]));
+        self.send_express(&Frame::Want(vec![TOMBSTONES_KEY, times.to_be_bytes()]));
     }
 
     /// Sends a changed horizon, if one was announced before.
@@ -160,7 +157,7 @@ impl<P: Clone> Mux<P> {
     }
 
     pub(super) fn handle_want<'a>(&mut self, keys: Vec<Key>) -> Result<MuxEvent<'a, P>, PeerError> {
-        let [ANNOUNCEMENT, times] = keys[..] else {
+        let [TOMBSTONES_KEY, times] = keys[..] else {
             return Ok(Note::from_keys(&keys).map_or(MuxEvent::Want(keys), MuxEvent::Note));
         };
         let times = u128::from_be_bytes(times);
