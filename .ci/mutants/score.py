@@ -52,14 +52,15 @@ FILES = {
         # Persistence
         "proto/machine/storage/{mod,batches,recovery}.rs",
         "proto/{persist/mod,persist/snapshot}.rs",
-        "net/tasks/persist/*.rs",
+        "{net,host/net}/tasks/persist/*.rs",
         "store/{journal,redb}.rs",
         # Recovery
         "proto/{state/recover,persist/header}.rs",
         "store/{journal/encoding,backup/restore}.rs",
         # Shutdown
-        "proto/{machine/membership/shutdown,host_tasks/drain}.rs",
-        "net/tasks/{shutdown,survivors}.rs",
+        "proto/{machine/membership/shutdown,drain}.rs",
+        "host/{proto/tasks/drain,net/tasks/shutdown}.rs",
+        "net/tasks/shutdown/{mod,flush,survivors}.rs",
     ],
 }
 

@@ -41,17 +41,34 @@ fn source_dir() -> PathBuf {
 #[test]
 fn a_module_uses_only_the_layers_above_it_in_the_list_of_its_folder() {
     let src = source_dir();
-    let checked = &check_layers(&src, &src.join("net")) | &check_layers(&src, &src.join("proto"));
-    let protocol = [
+    let checked: Vec<String> = ["proto", "net", "host", "standalone"]
+        .iter()
+        .flat_map(|top| check_layers(&src, &src.join(top)))
+        .collect();
+    let node = [
         "proto",
         "proto/machine",
-        "proto/tombstones",
-        "proto/multidoc",
-        "proto/replica_hosts",
-        "proto/host_tasks",
+        "proto/readiness",
+        "net",
+        "net/api",
+        "net/tasks",
+        "net/document",
+        "standalone",
     ];
-    for folder in ["net", "net/api", "net/tasks", "net/document"].into_iter().chain(protocol) {
-        assert!(checked.contains(folder), "{folder}/mod.rs lists no layers");
+    let host = [
+        "host",
+        "host/proto",
+        "host/proto/deletion",
+        "host/proto/multidoc",
+        "host/proto/replica_hosts",
+        "host/proto/tasks",
+        "host/net",
+        "host/net/api",
+        "host/net/tasks",
+        "host/net/document",
+    ];
+    for folder in node.into_iter().chain(host).map(str::to_owned) {
+        assert!(checked.contains(&folder), "{folder}/mod.rs lists no layers");
     }
 }
 
@@ -69,11 +86,12 @@ fn the_scanner_resolves_relative_and_nested_imports() {
 
 #[test]
 fn the_protocol_is_deterministic_and_performs_no_io() {
-    for (path, code) in modules(&source_dir(), &source_dir().join("proto")) {
+    let src = source_dir();
+    for (path, code) in ["proto", "host/proto"].iter().flat_map(|folder| modules(&src, &src.join(folder))) {
         for outside in FORBIDDEN_IN_PROTO {
             assert!(!code.contains(outside), "`{}` mentions `{outside}`", path.join("::"));
         }
-        for upward in ["crate::net", "crate::sim", "crate::store"] {
+        for upward in ["crate::net", "crate::sim", "crate::store", "host::net", "host::sim"] {
             assert!(!code.contains(upward), "`{}` uses `{upward}`", path.join("::"));
         }
     }
@@ -89,11 +107,24 @@ fn the_core_does_not_depend_on_this_crate() {
 
 #[test]
 fn the_driver_and_the_simulator_do_not_import_each_other() {
-    for (module, other) in [("net", "crate::sim"), ("sim", "crate::net")] {
+    for (module, other) in
+        [("net", "crate::sim"), ("sim", "crate::net"), ("host/net", "::sim::"), ("host/sim", "::net::")]
+    {
         let dir = source_dir().join(module);
         for file in rust_files(&dir) {
             assert!(!code(&file).contains(other), "{} uses {other}", file.display());
         }
+    }
+}
+
+/// A build without the feature `host` proves the same, but is too slow for each change.
+#[test]
+fn only_the_roots_of_the_folders_name_the_host() {
+    let src = source_dir();
+    for (path, code) in ["proto", "store", "net", "sim"].iter().flat_map(|top| modules(&src, &src.join(top)))
+    {
+        let is_root = path.len() == 1;
+        assert!(is_root || !code.contains("crate::host"), "`{}` bypasses the seam", path.join("::"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Schedules the background tasks of a cluster host. Their logic is in `proto::host_tasks`.
+//! Schedules the background tasks of a cluster host. Their logic is in `host::proto::tasks`.
 //!
 //! The real driver polls each one in its own async task. The simulator polls them after link activity, and a few times
 //! a second while one is in progress, so idle virtual time is cheap.

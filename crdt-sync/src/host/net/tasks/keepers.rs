@@ -1,5 +1,5 @@
 //! Periodically re-evaluates the host's completeness, and waits for responses from replica hosts. The rules are in
-//! `proto::replica_hosts`.
+//! `host::proto::replica_hosts`.
 
 use std::sync::Arc;
 use std::time::Duration;
