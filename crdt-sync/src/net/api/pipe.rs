@@ -116,7 +116,7 @@ impl PeerSink for LocalEnd {
     }
 }
 
-/// # Guests
+/// # Client replicas
 impl<T: Replicated> Node<T> {
     /// Attaches a replica outside the cluster, for example a browser. `name` appears in status and logs.
     ///

@@ -450,7 +450,7 @@ const SPLIT: &str = "the cluster is split, because retired nodes still run; rest
 const BLOATED: &str = "most of them left by earlier restarts; compact these counters, or use a new key for each \
     period; a `Node` without `Json` or `BoundedCounter` prevents this with `wait_ready` and `shutdown`";
 
-const GUESTS_WAIT: &str = "the store was empty or restored from a copy, so changes from validated browser clients are deferred until the \
+const CLIENTS_WAIT: &str = "the store was empty or restored from a copy, so changes from validated browser clients are deferred until the \
      data of the other members arrives";
 
 const REFUSED: &str = "peers refuse the store of this host, because it is older than their tombstones and could \
@@ -535,7 +535,7 @@ impl fmt::Display for Reason {
                 "another process runs, or ran, from a copy of this node's store; \
                  each node needs its own store",
             ),
-            Self::GuestsWait => f.write_str(GUESTS_WAIT),
+            Self::GuestsWait => f.write_str(CLIENTS_WAIT),
             Self::RightsStranded { rights } => write!(f, "{rights} {STRANDED}"),
             Self::PlacementDiffers { peers } => write!(
                 f,

@@ -330,9 +330,8 @@ impl<T: Wire> Engine<T> {
         self.machine.erased_mut().freeze(now);
     }
 
-    /// Applies some of the deferred updates in the order of their arrival. One call applies about
-    /// [`Config::batch_bytes`](crate::proto::Config::batch_bytes), so that readers do not wait for all of
-    /// them. Returns whether more are left. The node stays frozen until none is left.
+    /// Applies some of the deferred updates in the order of their arrival. One call applies about 64 KiB, so that
+    /// readers do not wait for all of them. Returns whether more are left. The node stays frozen until none is left.
     pub fn thaw(&mut self, now: Now) -> bool {
         self.machine.erased_mut().thaw(now)
     }
