@@ -15,6 +15,8 @@ mod disk;
 mod eviction;
 mod expiry;
 mod failure_detection;
+#[cfg(feature = "host")]
+mod forgetting;
 mod generator;
 mod handshakes;
 mod joining;

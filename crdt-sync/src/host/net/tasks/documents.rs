@@ -272,12 +272,13 @@ async fn give_up_rights(hub: &Arc<Hub>, name: &str) -> Result<(), OpenError> {
         return if has_untyped_rights(hub, name).await { Err(holds_rights()) } else { Ok(()) };
     }
     hub.open_substreams(name);
-    if !document.input(hub, |engine, now| engine.escrow_mut().relinquish_rights(now)) {
-        // An earlier call can have transferred the rights just as its link failed. Only this copy has that update then.
-        let is_linked = !hub.links().live.is_empty();
-        if is_linked && document.read(|engine| engine.has_rights() && engine.undelivered_writes() > 0) {
-            document.wait(hub, hub.net.drain_timeout, is_received).await?;
-        }
+    // Without `move_rights`, the program transfers them itself, and only this copy may have that update.
+    let has_manual_rights = |engine: &Machine| {
+        let is_shared = engine.has_rights() && !engine.other_members().is_empty();
+        is_shared && (engine.escrow().holds_rights() || engine.undelivered_writes() > 0)
+    };
+    let is_moving = document.input(hub, |engine, now| engine.escrow_mut().relinquish_rights(now));
+    if !is_moving && !document.read(has_manual_rights) {
         return Ok(());
     }
     // An engine is also settled if its last peer is gone, which need not have the transfer.
