@@ -1,5 +1,7 @@
 //! Arguments, results and errors of a [`Host`](crate::Host): access control, data placement, deletion and the change feed.
 
+// This folder has the code for named documents. The node reaches it through `net/seam.rs`.
+//
 // The layers. Each one uses only those above it.
 // - `proto`: the protocol for named documents
 // - `net`: its driver, and `Host`

@@ -107,7 +107,7 @@ async fn run_until(
         result = stop => result?,
         result = join_and_back_up(&app, store.as_deref()) => result,
     };
-    app.node.host().announce_stop(); // `/ready` fails, but requests still succeed
+    app.node.announce_stop(); // `/ready` fails, but requests still succeed
     sleep(notice).await; // the load balancer removes this node
     result
 }
