@@ -12,7 +12,7 @@ readonly module="$target_dir/$TARGET/web/crdt_web.wasm"
 
 rustup target add "$TARGET" 2>/dev/null || true
 # A page is no member of a cluster, so the flag leaves out that part of the protocol.
-RUSTFLAGS="${RUSTFLAGS:-} --cfg crdt_guest" cargo rustc --locked --package crdt-web --lib --crate-type cdylib --profile web --target "$TARGET"
+RUSTFLAGS="${RUSTFLAGS:-} --cfg crdt_client_only" cargo rustc --locked --package crdt-web --lib --crate-type cdylib --profile web --target "$TARGET"
 rm -rf npm/wasm
 cargo run --locked --quiet --manifest-path bindgen/Cargo.toml -- "$module" npm/wasm
 

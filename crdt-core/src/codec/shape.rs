@@ -270,7 +270,7 @@ pub(super) fn decode_named<'a>(
 /// header does not pass as a file without a checksum. The browser build requires an exact match, since the content of
 /// such a file is intact.
 fn has_checksum_header(shape: &[u8]) -> bool {
-    if cfg!(crdt_guest) {
+    if cfg!(crdt_client_only) {
         return shape.ends_with(&CHECKSUM_HEADER);
     }
     let pairs = shape.iter().rev().zip(CHECKSUM_HEADER.iter().rev());

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-#[cfg(not(crdt_guest))]
+#[cfg(not(crdt_client_only))]
 use core::cell::OnceCell;
 use core::cell::RefCell;
 use core::fmt;
@@ -25,7 +25,7 @@ pub struct ListScratch<V: Crdt> {
     /// The changes inside the items, by their ids.
     values: Frozen<Dot, V::Scratch>,
     /// The ids of the leftovers in the base, so that a loop of `clear` scans it only once.
-    #[cfg(not(crdt_guest))]
+    #[cfg(not(crdt_client_only))]
     leftovers: OnceCell<Vec<Dot>>,
 }
 
@@ -60,7 +60,7 @@ impl<V: Crdt> Default for ListScratch<V> {
         Self {
             pending: RefCell::default(),
             values: Frozen::default(),
-            #[cfg(not(crdt_guest))]
+            #[cfg(not(crdt_client_only))]
             leftovers: OnceCell::new(),
         }
     }
@@ -404,7 +404,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     {
         let leftovers = self.base.into_iter().flat_map(List::leftovers).map(|(item, _)| item);
         // A browser client has no loops in its edits, and its module is smaller without the list.
-        #[cfg(not(crdt_guest))]
+        #[cfg(not(crdt_client_only))]
         let leftovers = self.scratch.leftovers.get_or_init(|| leftovers.collect()).iter().copied();
         for item in leftovers {
             if self.index_of(item).is_none() {

@@ -48,7 +48,7 @@ struct Record<K> {
     /// The writes that are not in `written` yet, with their slots in the scratch. `None` stands for the whole scratch.
     unlisted: Option<Vec<(LocalDot, u32)>>,
     /// The writes in the scratch that may still show a key, with their slots. `None` stands for the whole scratch.
-    #[cfg(not(crdt_guest))]
+    #[cfg(not(crdt_client_only))]
     shown: Option<Vec<(LocalDot, u32)>>,
     skips: Skips,
     /// See [`Listing::observed_len`].
@@ -91,7 +91,7 @@ impl<K> Listing<K> {
         {
             unlisted.push((dot, slot));
         }
-        #[cfg(not(crdt_guest))]
+        #[cfg(not(crdt_client_only))]
         if let Some(record) = self.record.get()
             && let Some(shown) = &mut record.borrow_mut().shown
         {
@@ -100,7 +100,7 @@ impl<K> Listing<K> {
     }
 
     /// Returns the ascending slots of the keys that the scratch shows. A repeated call does not pass the tombstones again.
-    #[cfg(not(crdt_guest))]
+    #[cfg(not(crdt_client_only))]
     pub(crate) fn shown_slots<P: Listed>(&self, scratch: &Keyed<K, P>, tx: &Tx<'_>) -> Vec<u32> {
         let mut record = self.record();
         let all = || scratch.heads().map(|(slot, _, write)| (write.dot(), slot)).collect();
@@ -124,7 +124,7 @@ impl<K> Listing<K> {
     /// its module is smaller if it always does.
     #[inline]
     pub(crate) fn is_first(&self, pass: Pass) -> bool {
-        cfg!(crdt_guest) || self.passes.replace(self.passes.get() | pass as u8) & pass as u8 == 0
+        cfg!(crdt_client_only) || self.passes.replace(self.passes.get() | pass as u8) & pass as u8 == 0
     }
 
     /// Iterates over the first slots and the keys of the base. It may omit those that the edit does not see.
@@ -138,7 +138,7 @@ impl<K> Listing<K> {
         let mut heads = base.heads();
         let mut position = 0;
         from_fn(move || {
-            if cfg!(crdt_guest) || !skips_gaps {
+            if cfg!(crdt_client_only) || !skips_gaps {
                 return heads.next().map(|(slot, key, _)| (slot, key));
             }
             let key = self.next_stored(Some(base), tx, &mut position)?;
@@ -170,7 +170,7 @@ impl<K> Listing<K> {
             superseded: BTreeMap::new(),
             written: Vec::new(),
             unlisted: None,
-            #[cfg(not(crdt_guest))]
+            #[cfg(not(crdt_client_only))]
             shown: None,
             skips: Skips::default(),
             observed_len: None,

@@ -6,16 +6,16 @@ use core::ops::{Deref, DerefMut};
 /// that uses, clones or drops the value.
 #[derive(Clone)]
 pub(crate) struct Native<T>(
-    #[cfg(not(crdt_guest))] T,
-    #[cfg(crdt_guest)] (core::convert::Infallible, core::marker::PhantomData<T>),
+    #[cfg(not(crdt_client_only))] T,
+    #[cfg(crdt_client_only)] (core::convert::Infallible, core::marker::PhantomData<T>),
 );
 
 impl<T> Native<T> {
     #[inline]
     pub(crate) fn new(make: impl FnOnce() -> T) -> Self {
-        #[cfg(not(crdt_guest))]
+        #[cfg(not(crdt_client_only))]
         return Self(make());
-        #[cfg(crdt_guest)]
+        #[cfg(crdt_client_only)]
         {
             drop(make);
             unreachable!("a browser client has no such value")
@@ -28,9 +28,9 @@ impl<T> Deref for Native<T> {
 
     #[inline]
     fn deref(&self) -> &T {
-        #[cfg(not(crdt_guest))]
+        #[cfg(not(crdt_client_only))]
         return &self.0;
-        #[cfg(crdt_guest)]
+        #[cfg(crdt_client_only)]
         match self.0.0 {}
     }
 }
@@ -38,9 +38,9 @@ impl<T> Deref for Native<T> {
 impl<T> DerefMut for Native<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
-        #[cfg(not(crdt_guest))]
+        #[cfg(not(crdt_client_only))]
         return &mut self.0;
-        #[cfg(crdt_guest)]
+        #[cfg(crdt_client_only)]
         match self.0.0 {}
     }
 }

@@ -57,7 +57,7 @@ impl BoundedCounterEditor<'_> {
 
     /// Returns `None` if the edit tracks no other copies. The constant lets the browser's module omit this file.
     pub(super) fn bookings(&self) -> Option<&Bookings> {
-        if cfg!(crdt_guest) { None } else { self.tx.bookings }
+        if cfg!(crdt_client_only) { None } else { self.tx.bookings }
     }
 
     /// Returns the writer's debits in all copies, before this edit. A counter has no id, so its entries identify it.

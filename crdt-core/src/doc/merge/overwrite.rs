@@ -11,7 +11,11 @@ impl<T: Crdt> Doc<T> {
     #[inline]
     pub(super) fn join_overwrite(&mut self, delta: &mut Delta<T>, handover: Handover) -> bool {
         // `Json` replaces nothing in place, and the module for browsers is smaller without this code.
-        if cfg!(crdt_guest) || delta.dead.replicas() != 1 || delta.has_kept_bytes() || self.has_kept_bytes() {
+        if cfg!(crdt_client_only)
+            || delta.dead.replicas() != 1
+            || delta.has_kept_bytes()
+            || self.has_kept_bytes()
+        {
             return false;
         }
         let [(dot, entry)] = &mut delta.entries[..] else { return false };

@@ -20,7 +20,7 @@ use crate::sort;
 use crate::view::{ChangedKeys, Crdt, FIRST_NEW, Native, Probe, Skips, Tx};
 
 /// A browser client has no loops in its edits, and its module is smaller without the tracker.
-pub(super) const IS_TRACKING: bool = !cfg!(crdt_guest);
+pub(super) const IS_TRACKING: bool = !cfg!(crdt_client_only);
 
 /// The first keys of a scratch write through the handle of the map, so that a small edit allocates nothing. The tracker
 /// looks at them after each change.
@@ -159,7 +159,7 @@ impl<'a, K: Hash + Eq, V: Crdt> OrMapEditor<'a, K, V> {
     }
 
     /// Iterates over the keys that the map has at this call, with their positions, by the cheaper method.
-    #[cfg_attr(crdt_guest, expect(dead_code, reason = "a browser client always scans"))]
+    #[cfg_attr(crdt_client_only, expect(dead_code, reason = "a browser client always scans"))]
     pub(super) fn tracked_or_scanned_keys(&self) -> impl Iterator<Item = (u32, &'a K)> + use<'a, K, V> {
         let tracker = self.tracker_for_repeated_scan(self.stored_len() + self.scratches().len());
         let mut tracked = tracker.map(|tracker| self.tracked_keys(tracker));
