@@ -25,6 +25,7 @@ use crate::proto::Status;
 use crate::proto::activity::Activity;
 use crate::proto::machine::Machine;
 use crate::proto::machine::named_documents::handover::Handover;
+use crate::proto::membership::name_set;
 use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::readiness::TICK;
 use crate::proto::readiness::state::Standing;
@@ -245,12 +246,15 @@ async fn write(hub: &Hub, link: &Link, stream: SendStream, mut queue: mpsc::Rece
         tokio::select! {
             // The first status must precede the end of the comparison, which fixes the node's capabilities.
             biased;
-            _ = announcement.changed() => {
-                let trust = announcement.borrow_and_update().clone();
-                let note = StatusNote { wall_ms: hub.now().wall_ms, trust, ..StatusNote::default() };
-                frames.push(second_stream::status(&note));
+            _ = announcement.changed() => frames.push(status(hub, &mut announcement)),
+            response = queue.recv() => {
+                let response = response?;
+                // The peer counts an ack only if the last status has the same roster as it has.
+                if second_stream::is_ack(&response) {
+                    frames.push(status(hub, &mut announcement));
+                }
+                frames.push(response);
             }
-            response = queue.recv() => frames.push(response?),
         }
         let mut batch = Batch::default();
         for frame in frames.drain(..) {
@@ -260,4 +264,13 @@ async fn write(hub: &Hub, link: &Link, stream: SendStream, mut queue: mpsc::Rece
         let on_progress = hub.progress_recorder(&link.activity.sent);
         sender.write_all(batch, &link.named_queued_bytes, on_progress).await.ok()?;
     }
+}
+
+/// Returns the frame with the current announcement, clock and roster.
+fn status(hub: &Hub, announcement: &mut watch::Receiver<Trust>) -> Vec<u8> {
+    let trust = announcement.borrow_and_update().clone();
+    let (present, departed) = hub.read(|engine| (engine.present_members(), engine.departed()));
+    let names = present.iter().map(String::as_str).chain([&*hub.name]);
+    let roster = names.map(name_set::hash).fold(departed.sum(), u64::wrapping_add);
+    second_stream::status(&StatusNote { wall_ms: hub.now().wall_ms, roster, trust, ..StatusNote::default() })
 }

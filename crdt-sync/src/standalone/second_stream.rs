@@ -42,6 +42,11 @@ pub(super) fn status(note: &StatusNote) -> Vec<u8> {
     [&[WANT][..], &STATUS_KEY, &fields].concat()
 }
 
+/// Returns whether a response acknowledges a *sync*.
+pub(super) fn is_ack(response: &[u8]) -> bool {
+    response.first() == Some(&SYNCED)
+}
+
 pub(super) fn receive(frame: &[u8]) -> Result<Received, FrameError> {
     let mut reader = Reader::new(frame);
     let mut responses = Vec::new();
