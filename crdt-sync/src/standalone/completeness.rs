@@ -27,7 +27,7 @@ pub(super) struct Completeness {
     roster_in_doubt: bool,
     /// The members that have delivered their data while the node waited for an address. They need not stay, or a cluster whose
     /// first pod is replaced before the last one starts would never become complete.
-    early_donors: BTreeSet<String>,
+    pub(super) early_donors: BTreeSet<String>,
 }
 
 impl Completeness {

@@ -29,7 +29,7 @@ use crate::proto::membership::name_set;
 use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::readiness::TICK;
 use crate::proto::readiness::state::Standing;
-use crate::proto::readiness::status_note::{StatusNote, Trust};
+use crate::proto::readiness::status_note::{JoinBlocker, StatusNote, Trust};
 use crate::store::StoreError;
 
 /// The number of responses that may wait for the stream. Beyond it, the node stops reading.
@@ -103,6 +103,12 @@ impl HostLayer for Hub {
             let peers = peers(self);
             findings.obstacles.held_back = held_back(&peers, &self.dial_status()).cloned().collect();
             findings.obstacles.lacks_peers = peers.is_empty() && self.host.completeness.lock().must_join;
+        }
+        if self.dial_status().blocker == JoinBlocker::Data {
+            let unreachable = self.read(Machine::unreachable_members).into_iter();
+            let ours = self.host.completeness.lock();
+            findings.obstacles.members =
+                unreachable.filter(|name| !ours.early_donors.contains(name)).collect();
         }
         findings
     }
