@@ -115,8 +115,10 @@ impl Completeness {
         let running =
             engine.members().into_iter().filter(|member| is_sparse && member.state == MemberState::Here);
         let relayed: BTreeSet<String> = running.map(|member| member.name).collect();
+        // A member's data can arrive before its roster, which may name further members.
+        let has_delivered = |name: &str| Donor::find(donors, name).is_some_and(|donor| donor.has_same_roster);
         engine.present_members().iter().chain(peers.keys()).all(|name| match peers.get(name) {
-            Some(theirs) => theirs.is_some() && Donor::find(donors, name).is_some(),
+            Some(theirs) => theirs.is_some() && has_delivered(name),
             None => relayed.contains(name) || self.early_donors.contains(name),
         })
     }
