@@ -94,13 +94,13 @@ impl Completeness {
         if !lacks_donor {
             self.early_donors.clear();
         }
-        self.roster_in_doubt &= lacks_donor || !dials.unreached.is_empty();
+        self.roster_in_doubt &= lacks_donor || has_unknown_peers(engine, dials);
         self.is_new &= lacks_donor && (awaits_responses || self.must_join && peers.is_empty());
     }
 
     /// Returns whether the cluster can have members that this node has not met.
     fn expects_members(&self, engine: &Machine, peers: &Peers, dials: &DialStatus) -> bool {
-        let has_unreached = self.roster_in_doubt && !dials.unreached.is_empty();
+        let has_unreached = self.roster_in_doubt && has_unknown_peers(engine, dials);
         let has_met_none =
             peers.is_empty() && engine.other_members().is_empty() && engine.retired().is_empty();
         // A node that lists only itself expects peers until it is ready, because a cached DNS result can lack them.
@@ -122,6 +122,14 @@ impl Completeness {
             None => relayed.contains(name) || self.early_donors.contains(name),
         })
     }
+}
+
+/// Returns whether a configured peer can be a member that the roster lacks.
+fn has_unknown_peers(engine: &Machine, dials: &DialStatus) -> bool {
+    // A link can end before the roster has the peer.
+    let is_unlisted =
+        |name: &String| !engine.other_members().contains(name) && !engine.retired().contains(name);
+    !dials.unreached.is_empty() || dials.unlinked.iter().any(is_unlisted)
 }
 
 /// Returns the linked members that are held back, or have not announced their state yet.
