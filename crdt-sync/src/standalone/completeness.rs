@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::proto::MemberState;
 use crate::proto::machine::{Donor, Machine};
+use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::readiness::dials::DialStatus;
 use crate::proto::readiness::origin::StoreOrigin;
 use crate::proto::readiness::state::{Certainty, Standing};
@@ -38,7 +39,8 @@ impl Completeness {
             is_new,
             must_join: origin.must_join && is_new,
             has_fixed_peers,
-            roster_in_doubt: !origin.is_confirmed,
+            // The backup of a complete member has the whole roster.
+            roster_in_doubt: !origin.is_confirmed && origin.mark != Some(ReadinessMark::Complete),
             early_donors: BTreeSet::new(),
         }
     }
