@@ -24,7 +24,9 @@ fn replicated_takes_one_round_trip_in_each_kind_of_document() {
         network.routes().latency = LATENCY;
         let here = builder::<App>(0).start().await.unwrap();
         let there = builder::<App>(1).start().await.unwrap();
+        #[cfg_attr(not(feature = "host"), expect(unused_mut, reason = "there is no named document"))]
         let mut documents = vec![(here.clone(), there.clone())];
+        #[cfg(feature = "host")]
         for name in ["named", "volatile/named"] {
             documents.push((here.host().open(name).await.unwrap(), there.host().open(name).await.unwrap()));
         }

@@ -19,7 +19,7 @@ fn nodes_that_advertise_an_unspecified_address_stay_linked_without_their_seed() 
             writer.update(|app| app.hits.add(3)).unwrap();
             pass(1).await;
             assert_eq!(reader.read(|app| app.hits.value()), Ok(3));
-            let member = reader.host().members().into_iter().find(|member| member.name == "pod-1");
+            let member = reader.members().unwrap().into_iter().find(|member| member.name == "pod-1");
             assert_eq!(member.unwrap().addresses, [address(1).to_string()]);
         });
     }

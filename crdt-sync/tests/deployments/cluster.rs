@@ -18,6 +18,8 @@ use crate::disk::Disk;
 use crate::model::{App, Edit, Model, WriteIds, has_garbage, journal};
 use crate::network::{Network, SERVICE};
 use crate::pod::Spec;
+#[cfg(not(feature = "host"))]
+use crate::stand_in::AsHost;
 
 const KEYS: u8 = 4;
 /// The interval of readiness probes.

@@ -1,8 +1,11 @@
 //! `evict_after`: its timer, the return of an evicted member, and the rejected combinations.
 
 use crdt_core::{BoundedCounter, Json};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+#[cfg(feature = "host")]
 use crdt_sync::host::OpenError;
-use crdt_sync::{Config, Host, Node};
+use crdt_sync::{Config, Node};
 
 use crate::model::{App, has_garbage};
 use crate::network::simulate;
@@ -113,6 +116,7 @@ fn only_a_partition_beyond_the_timeout_undoes_a_reset_and_none_loses_a_write() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_cluster_with_named_documents_evicts_nobody() {
     for is_host in [false, true] {
         simulate(1, async |network| {
@@ -140,6 +144,7 @@ fn a_cluster_with_named_documents_evicts_nobody() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn each_unsafe_combination_gets_an_error_that_names_both_options() {
     simulate(1, async |_| {
         let mut config = Config::new("shop");

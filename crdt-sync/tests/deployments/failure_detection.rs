@@ -55,7 +55,7 @@ fn block(network: &Network, one_side: Range<u8>, other_side: Range<u8>) {
 }
 
 fn listed_as(node: &Node<App>, state: MemberState) -> Vec<String> {
-    let members = node.host().members().into_iter();
+    let members = node.members().unwrap().into_iter();
     members.filter(|member| member.state == state).map(|member| member.name).collect()
 }
 
@@ -128,7 +128,11 @@ fn evicting_devices_report_those_that_crash_together_with_their_server() {
 
 #[test]
 fn devices_that_reach_only_their_server_do_not_suspect_each_other() {
-    for (program, count) in [(EVICTING, 7), (Program::Host, 5)] {
+    for (program, count) in [
+        (EVICTING, 7),
+        #[cfg(feature = "host")]
+        (Program::Host, 5),
+    ] {
         simulate(1, async |network| {
             block(&network, 1..count, 1..count);
             let pods = start_all(program, count).await;

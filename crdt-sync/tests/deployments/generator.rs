@@ -68,7 +68,7 @@ impl Settings {
         let node = Program::Node { reuses_ids: rng.random(), evicts: rng.random() };
         let few_links = rng.random_ratio(1, 4);
         Self {
-            program: if rng.random_ratio(1, 6) { Program::Host } else { node },
+            program: if rng.random_ratio(1, 6) && cfg!(feature = "host") { Program::Host } else { node },
             // With few links, only a larger cluster is not a full mesh.
             size: if few_links && rng.random_ratio(1, 5) { 10 } else { rng.random_range(2..=4) },
             few_links,

@@ -3,13 +3,17 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crdt_sync::{Host, Identity, Node, Reason};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::{Identity, Node, Reason};
 use tokio::time::{Instant, sleep};
 
 use crate::disk::{Disk, try_open};
 use crate::model::App;
 use crate::network::{Network, SERVICE, simulate};
 use crate::pod::{address, pass, unseeded};
+#[cfg(not(feature = "host"))]
+use crate::stand_in::{AsHost, Host};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const MUST_JOIN: Settings =
@@ -31,18 +35,18 @@ struct Pod {
 
 impl Settings {
     /// Returns the settings for nodes and hosts, with a full mesh and with few links.
-    fn all(must_join: bool) -> [Self; 4] {
-        [(false, false), (false, true), (true, false), (true, true)].map(|(is_host, few_links)| Self {
-            is_host,
-            few_links,
-            must_join,
-            has_wrong_secret: false,
-        })
+    fn all(must_join: bool) -> Vec<Self> {
+        [(false, false), (false, true), (true, false), (true, true)]
+            .into_iter()
+            .filter(|(is_host, _)| !is_host || cfg!(feature = "host"))
+            .map(|(is_host, few_links)| Self { is_host, few_links, must_join, has_wrong_secret: false })
+            .collect()
     }
 
     async fn start(self, number: u8) -> Pod {
         let secret = if self.has_wrong_secret { "0f" } else { "5e" }.repeat(32);
         let identity = Identity::from_secret("shop", &format!("pod-{number}"), &secret).unwrap();
+        #[cfg(feature = "host")]
         if self.is_host {
             let mut host = Host::builder().listen(address(number)).identity(identity).keep_all();
             host = if self.few_links { host.few_links() } else { host };
@@ -79,7 +83,10 @@ impl Pod {
     async fn document(&self) -> Node<App> {
         match &self.root {
             Some(node) => node.clone(),
+            #[cfg(feature = "host")]
             None => self.host.open("app").await.unwrap(),
+            #[cfg(not(feature = "host"))]
+            None => unreachable!("hosts need the feature"),
         }
     }
 
@@ -200,6 +207,7 @@ fn a_stale_record_delays_neither_a_pod_beside_a_donor_nor_its_requests() {
             pass(40).await;
             for pod in old.iter().chain([&new]) {
                 assert_eq!(pod.host.readiness().to_string(), "ready", "{settings:?}");
+                #[cfg(feature = "host")]
                 if settings.is_host {
                     pod.host.try_catch_up("app", Duration::from_secs(5)).await.unwrap();
                 }

@@ -3,6 +3,7 @@
 //! `DEPLOYMENT_SEEDS=0..1000` selects the generated histories. A failing one prints its steps.
 #![expect(clippy::disallowed_methods, reason = "the tests read the paused clock")]
 #![expect(clippy::unwrap_used, reason = "a failed step of a history fails its test")]
+#![cfg_attr(not(feature = "host"), allow(dead_code, unused_imports, reason = "the tests of hosts use them"))]
 
 mod acks;
 mod addresses;
@@ -21,6 +22,7 @@ mod generator;
 mod handshakes;
 mod joining;
 mod model;
+#[cfg(feature = "host")]
 mod moves;
 mod network;
 mod pod;
@@ -38,5 +40,8 @@ mod shutdown_result;
 mod site;
 #[path = "../size.rs"]
 mod size;
+#[cfg(not(feature = "host"))]
+mod stand_in;
 mod startup;
+#[cfg(feature = "host")]
 mod stranded;

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crdt_sync::{Builder, Host, Identity, Node, Replicated};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::{Builder, Identity, Node, Replicated};
 use tokio::time::{Instant, sleep};
 
 use crate::disk::{Disk, try_open};
@@ -32,14 +34,19 @@ impl Spec {
     pub(crate) async fn start(self) -> Node<App> {
         let store = self.disk.as_ref().map(|disk| try_open(disk).unwrap());
         let Program::Node { reuses_ids, evicts } = self.program else {
-            let mut host = Host::builder().listen(self.address).identity(identity(&self.name)).keep_all();
-            if self.few_links {
-                host = host.few_links();
+            #[cfg(feature = "host")]
+            {
+                let mut host = Host::builder().listen(self.address).identity(identity(&self.name)).keep_all();
+                if self.few_links {
+                    host = host.few_links();
+                }
+                if let Some(store) = store {
+                    host = host.store(store);
+                }
+                return host.peers(self.peer).start().await.unwrap().open_draft("app").await.unwrap();
             }
-            if let Some(store) = store {
-                host = host.store(store);
-            }
-            return host.peers(self.peer).start().await.unwrap().open_draft("app").await.unwrap();
+            #[cfg(not(feature = "host"))]
+            unreachable!("hosts need the feature");
         };
         let mut node = Node::builder().listen(self.address).identity(identity(&self.name));
         if self.few_links {

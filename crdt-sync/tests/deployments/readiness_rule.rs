@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+#[cfg(feature = "host")]
 use crdt_sync::Host;
 use tokio::time::sleep;
 
@@ -47,6 +48,7 @@ fn an_offline_device_writes_at_once_and_is_ready_only_after_its_first_join() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_host_that_keeps_only_its_open_documents_also_waits_for_its_first_response() {
     simulate(1, async |_| {
         let host =

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::error::ReadyError;
-use crdt_sync::{GoneForGood, Host, Reason};
+use crdt_sync::{GoneForGood, Reason};
 use tokio::time::Instant;
 
 use crate::model::App;
@@ -44,7 +46,10 @@ fn a_shutdown_or_its_announcement_ends_the_wait() {
         let pod = builder::<App>(1).must_join().start().await.unwrap();
         assert_never(tokio::join!(pod.wait_ready(MINUTE), pod.shutdown()).0, &Reason::Stopped);
 
+        #[cfg(feature = "host")]
         let host = Host::builder().listen(address(2)).identity(identity("host")).start().await.unwrap();
+        #[cfg(not(feature = "host"))]
+        let host = crate::pod::unseeded::<App>(2).start().await.unwrap();
         host.wait_ready(MINUTE).await.unwrap();
         host.announce_stop();
         let started = Instant::now();

@@ -145,6 +145,7 @@ fn an_empty_pod_can_retire_the_former_members_as_soon_as_it_knows_them() {
 
 /// Equal documents are not exchanged, so each keeps the former name of its store beyond the retirement.
 #[test]
+#[cfg(feature = "host")]
 fn restored_hosts_replicate_a_document_that_they_first_open_after_the_retirement() {
     simulate(1, async |network| {
         let site = Site { network, has_hosts: true, folder: TempDir::new().unwrap() };

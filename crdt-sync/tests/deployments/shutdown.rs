@@ -1,8 +1,10 @@
 //! Graceful shutdowns of pods whose seed is no help.
 
 use crdt_core::BoundedCounter;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::proto::Blocker;
-use crdt_sync::{Builder, Config, Host, Node};
+use crdt_sync::{Builder, Config, Node};
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::disk::{Disk, Fault, try_open};
@@ -34,6 +36,7 @@ fn a_node_delivers_its_writes_to_a_discovered_peer() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_host_delivers_its_documents_to_a_discovered_peer() {
     simulate(1, async |_| {
         let mut hosts = Vec::new();
@@ -161,7 +164,7 @@ async fn partial_mesh(
     }
     let last = last.start().await.unwrap();
     pass(3).await;
-    let is_neighbour = |pod: &Node<App>| pod.host().status().links.iter().any(|link| link.name == "pod-9");
+    let is_neighbour = |pod: &Node<App>| pod.status().unwrap().links.iter().any(|link| link.name == "pod-9");
     let (neighbours, others) = pods.into_iter().partition(is_neighbour);
     (last, neighbours, others)
 }
@@ -394,6 +397,7 @@ fn a_node_departs_again_after_a_link_that_began_during_its_shutdown() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_shutdown_waits_until_a_peer_has_accepted_a_new_named_document() {
     simulate(1, async |_| {
         let server = builder::<App>(0).start().await.unwrap();

@@ -1,6 +1,8 @@
 //! The result of `shutdown`. After `true`, an operator may delete the store, unless the node was the whole cluster.
 
-use crdt_sync::{Host, HostBuilder, Node};
+use crdt_sync::Node;
+#[cfg(feature = "host")]
+use crdt_sync::{Host, HostBuilder};
 
 use crate::disk::{Disk, try_open};
 use crate::model::App;
@@ -11,6 +13,7 @@ async fn stored(pod: crdt_sync::Builder<App>) -> Node<App> {
     pod.store(try_open(&Disk::default()).unwrap()).start().await.unwrap()
 }
 
+#[cfg(feature = "host")]
 fn host(number: u8) -> HostBuilder {
     let host = Host::builder().listen(address(number)).identity(identity(&format!("pod-{number}")));
     host.peers((number > 0).then(|| address(0))).store(try_open(&Disk::default()).unwrap())
@@ -83,6 +86,7 @@ fn the_last_node_of_a_cluster_must_keep_its_store() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn the_shutdown_of_a_partitioned_host_or_of_its_document_fails() {
     for is_partitioned in [false, true] {
         simulate(1, async |network| {
@@ -102,6 +106,7 @@ fn the_shutdown_of_a_partitioned_host_or_of_its_document_fails() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_shutdown_fails_if_the_connected_peer_does_not_keep_a_document() {
     simulate(1, async |_| {
         let (_peer, device) = (host(0).start().await.unwrap(), host(1).start().await.unwrap());
@@ -114,6 +119,7 @@ fn a_shutdown_fails_if_the_connected_peer_does_not_keep_a_document() {
 
 /// Its store is empty, but it has announced that it keeps all documents. So the members count on it.
 #[test]
+#[cfg(feature = "host")]
 fn a_host_that_keeps_all_documents_stays_a_member_even_if_it_never_joined() {
     for keeps_all in [false, true] {
         simulate(1, async |_| {

@@ -3,13 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::Node;
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Host, Node};
 use tempfile::TempDir;
 
 use crate::model::App;
 use crate::network::{Network, simulate};
 use crate::pod::{address, identity, unseeded};
+#[cfg(not(feature = "host"))]
+use crate::stand_in::{AsHost, Host};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
@@ -25,7 +29,11 @@ pub(crate) struct Pod {
 }
 
 pub(crate) fn for_nodes_and_hosts(history: impl AsyncFn(&Site)) {
-    for has_hosts in [false, true] {
+    for has_hosts in [
+        false,
+        #[cfg(feature = "host")]
+        true,
+    ] {
         println!("hosts: {has_hosts}");
         simulate(1, async |network| {
             history(&Site { network, has_hosts, folder: TempDir::new().unwrap() }).await
@@ -39,6 +47,7 @@ impl Site {
     }
 
     pub(crate) async fn start(&self, number: u8, peers: &[u8]) -> Pod {
+        #[cfg(feature = "host")]
         if self.has_hosts {
             let host = self.start_host(number, peers).await;
             return Pod { document: host.open_draft("app").await.unwrap(), host };
@@ -48,6 +57,7 @@ impl Site {
         Pod { host: document.host(), document }
     }
 
+    #[cfg(feature = "host")]
     pub(crate) async fn start_host(&self, number: u8, peers: &[u8]) -> Host {
         let host = Host::builder().listen(address(number)).identity(identity(&format!("pod-{number}")));
         let host = host.peers(peers.iter().copied().map(address)).keep_all();

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crdt_sync::{Host, Node};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::Node;
 use tokio::time::{Instant, sleep};
 
 use crate::model::App;
@@ -66,6 +68,7 @@ fn a_restarted_seed_that_lists_only_itself_waits_for_its_cluster() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_pod_whose_seed_has_no_data_waits_for_its_dial_to_a_discovered_donor() {
     simulate(1, async |network| {
         let _donor = donor().await;
@@ -95,7 +98,7 @@ fn a_ready_pod_finds_a_large_cluster_although_its_seed_crashes() {
         // With the lower name, the pod sends its hash after that of the seed, so the list needs another frame.
         let new = builder::<App>(10).identity(identity("new")).start().await.unwrap();
         until_ready(&new).await;
-        assert_eq!(new.host().members().len(), pods.len());
+        assert_eq!(new.members().unwrap().len(), pods.len());
         network.simulation.unbind(address(0));
         new.update(|app| app.hits.add(1)).unwrap();
         pass(3).await;
@@ -123,6 +126,7 @@ fn restarted_pods_find_each_other_although_their_seed_stops_at_once() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn empty_hosts_that_find_only_themselves_and_each_other_wait_for_a_silent_address() {
     simulate(1, async |network| {
         network.simulation.set_addresses(SERVICE, (0..3).map(address).collect());

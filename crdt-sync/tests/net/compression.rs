@@ -25,6 +25,7 @@ async fn pair(settings: [bool; 2]) -> [Node<Set>; 2] {
     [a, b]
 }
 
+#[cfg(feature = "host")]
 async fn open(nodes: &[Node<Set>; 2], name: &str) -> [Node<Set>; 2] {
     [nodes[0].host().open(name).await.unwrap(), nodes[1].host().open(name).await.unwrap()]
 }
@@ -56,6 +57,7 @@ fn compressed(plain_len: usize, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn long_frames_shrink_in_both_directions_unless_one_side_switches_that_off() {
     for settings in [[true, true], [true, false], [false, true]] {
         let roots = pair(settings).await;
@@ -74,6 +76,7 @@ async fn long_frames_shrink_in_both_directions_unless_one_side_switches_that_off
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn compression_does_not_leak_content_shared_between_documents() {
     let roots = pair([true, true]).await;
     let mut documents = Vec::new();

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use crdt_core::LwwRegister;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
-use crdt_sync::{Event, Host, Node, Notice};
+use crdt_sync::{Event, Node, Notice};
 
 use crate::net::proxy::{Conditions, IDEAL, Proxy};
 use crate::net::support::{add, builder, has, loopback, pace, until};
@@ -24,6 +26,7 @@ async fn start(ca: &Ca) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn the_log_retains_deltas_for_queued_events_and_then_shrinks() {
     let unnamed = start(&Ca::generate("test").unwrap()).await;
     let named: Value = unnamed.host().open("named").await.unwrap();
@@ -50,6 +53,7 @@ async fn the_log_retains_deltas_for_queued_events_and_then_shrinks() {
 
 /// A host without the unnamed document never acknowledges that document's updates.
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_linked_host_without_the_unnamed_document_does_not_keep_its_log_long() {
     pace();
     let ca = Ca::generate("test").unwrap();

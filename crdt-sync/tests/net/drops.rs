@@ -92,6 +92,7 @@ fn each_kind_of_exit_delivers_all_writes_and_departs() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_drop_delivers_the_writes_of_named_documents() {
     let server = server();
     let named = block_on(server.host().open::<Set>("named")).unwrap();

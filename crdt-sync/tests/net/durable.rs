@@ -312,6 +312,7 @@ mod file {
 
 /// The store cannot report its result while a long write holds the lock of a named document.
 #[test]
+#[cfg(feature = "host")]
 fn a_commit_that_fails_during_a_long_write_is_not_acknowledged() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();

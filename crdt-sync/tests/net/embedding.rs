@@ -13,6 +13,7 @@ use crate::net::support::{
 };
 
 #[test]
+#[cfg(feature = "host")]
 fn all_calls_work_on_a_plain_thread() {
     let dir = tempfile::tempdir().unwrap();
     let (ca, short_timeout) = (Ca::generate("test").unwrap(), Duration::from_millis(1));

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use crdt_core::Json;
 use crdt_core::json::{Kind, Kinds};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store, StoreError};
-use crdt_sync::{Host, Node};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::net::support::{LIMIT, Set, add, builder, fast_net, has, loopback, runtime};
 
 #[test]
+#[cfg(feature = "host")]
 fn the_store_has_all_writes_after_the_runtime_has_ended() {
     let (ca, folder) = (Ca::generate("test").unwrap(), tempfile::tempdir().unwrap());
     for run in 0..9 {
@@ -50,6 +53,7 @@ const DROPS: [DropAll; 5] = [
 ];
 
 /// Starts a `Host` or a `Node`, and returns its documents.
+#[cfg(feature = "host")]
 async fn documents(ca: &Ca, store: RedbStore, is_host: bool) -> Vec<Node<Set>> {
     if is_host {
         let host = Host::builder().listen(loopback()).identity(ca.issue("a").unwrap()).net(fast_net());
@@ -60,6 +64,7 @@ async fn documents(ca: &Ca, store: RedbStore, is_host: bool) -> Vec<Node<Set>> {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns() {
     let ca = Ca::generate("test").unwrap();
     for (has_workers, is_host) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -84,6 +89,7 @@ fn the_store_is_closed_with_all_writes_when_the_drop_of_the_last_handle_returns(
 
 /// A borrowed runtime cancels a commit that waits for a thread of its blocking pool.
 #[test]
+#[cfg(feature = "host")]
 fn the_store_has_the_write_and_the_deletion_of_a_cancelled_commit() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
     let start = async || builder(&ca, "a").on_current_runtime().store(disk.clone()).start().await.unwrap();

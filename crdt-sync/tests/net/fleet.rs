@@ -46,6 +46,7 @@ async fn far_reader(builder: Builder<Set>, pods: &[Node<Set>]) -> (Node<Set>, Ve
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn shutdown_under_load_succeeds_if_a_store_has_the_data() {
     pace();
     let cases = [(false, None), (true, None), (false, Some(DiskFault::Full))];
@@ -111,6 +112,7 @@ async fn a_node_departs_although_one_peer_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn shutdown_with_a_dead_peer_succeeds_only_if_another_store_has_the_data() {
     pace();
     for (name, has_copy) in [("", true), ("", false), ("board", true), ("board", false)] {
@@ -178,6 +180,7 @@ async fn stopped_members_become_unreachable_at_once_and_redials_cost_little_traf
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_write_to_a_busy_document_costs_three_frames_for_each_receiver() {
     pace();
     let pods = mesh(&Ca::generate("test").unwrap(), 8).await;

@@ -6,14 +6,19 @@ mod addresses;
 mod admission;
 mod compression;
 mod costs;
+#[cfg(feature = "host")]
 mod deletions;
+#[cfg(feature = "host")]
 mod distance;
+#[cfg(feature = "host")]
 pub(crate) mod documents;
 mod donor;
+#[cfg(feature = "host")]
 mod drains;
 mod drops;
 mod durable;
 mod embedding;
+#[cfg(feature = "host")]
 mod eviction;
 mod exits;
 mod few;
@@ -21,19 +26,26 @@ mod first_edits;
 mod fleet;
 mod handshake;
 mod hostile;
+#[cfg(feature = "host")]
 mod hosts;
 mod index;
+#[cfg(feature = "host")]
 mod keepers;
 mod links;
+#[cfg(feature = "host")]
 mod membership;
 mod mesh;
 mod metrics;
 mod network_faults;
 mod node;
+#[cfg(feature = "host")]
 mod old_release;
+#[cfg(feature = "host")]
 mod operation;
 mod pipe;
+#[cfg(feature = "host")]
 mod placement;
+#[cfg(feature = "host")]
 mod presence;
 mod proxy;
 mod raw;

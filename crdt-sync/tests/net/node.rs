@@ -111,6 +111,7 @@ async fn calling_a_node_from_within_itself_is_an_error() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_nested_call_without_an_error_type_panics_and_writes_nothing() {
     let node = &cluster(&["a"]).await[0];
     let host = node.host();
@@ -131,6 +132,7 @@ async fn a_nested_call_without_an_error_type_panics_and_writes_nothing() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn the_host_can_be_read_within_a_read_while_a_writer_waits() {
     let node = &cluster(&["a"]).await[0];
     std::thread::scope(|scope| {

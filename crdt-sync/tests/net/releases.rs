@@ -70,6 +70,7 @@ async fn a_peer_with_a_moved_field_is_rejected_unless_the_type_check_is_off() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_moved_field_stops_only_its_named_document() {
     pace();
     let ca = Ca::generate("test").unwrap();
@@ -98,6 +99,7 @@ async fn a_moved_field_stops_only_its_named_document() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_store_with_only_remote_updates_rejects_a_moved_field() {
     for writes_first in [true, false] {
         let (ca, folder) = (Ca::generate("test").unwrap(), tempfile::tempdir().unwrap());
@@ -257,6 +259,7 @@ async fn a_migration_of_different_data_counts_once_on_three_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn tombstones_are_collected_after_a_node_without_a_store_shuts_down() {
     pace();
     let ca = Ca::generate("test").unwrap();

@@ -9,6 +9,7 @@ use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{DocumentInfo, FaultyStore, NamedBatch, Store, StoreError};
 
+#[cfg(feature = "host")]
 use crate::net::documents::builder;
 use crate::net::support::{LIMIT, Set, add, fast_net, pace, until};
 
@@ -19,6 +20,7 @@ struct Shop {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_server_keeps_its_type_compactly_and_other_types_too() {
     pace();
     let (ca, mut disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
@@ -43,6 +45,7 @@ async fn a_server_keeps_its_type_compactly_and_other_types_too() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_long_change_does_not_stall_other_documents() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (host, busy, other) = runtime.block_on(async {
@@ -99,6 +102,7 @@ impl Store for GatedStore {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_long_change_that_begins_during_a_commit_does_not_stall_the_store() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let ((begins, has_begun), gate) = (mpsc::channel(), Arc::new(tokio::sync::Mutex::new(())));

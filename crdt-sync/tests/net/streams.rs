@@ -41,6 +41,7 @@ async fn link(a: &Node<Set>, b: &Node<Set>, bytes: u64) {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn all_writes_and_removals_arrive_over_tcp_that_breaks_at_any_byte() {
     let roots = [node("a").await, node("b").await];
     let named = [roots[0].host().open("n").await.unwrap(), roots[1].host().open("n").await.unwrap()];

@@ -10,10 +10,12 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use crdt_core::OrSet;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::status::KnownPeer;
 use crdt_sync::{
-    Builder, Host, Identity, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError, Subscription,
+    Builder, Identity, LinkError, NetConfig, Node, Notice, Readiness, Reason, StartError, Subscription,
 };
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
@@ -211,6 +213,7 @@ pub(crate) fn has(node: &Node<Set>, element: &str) -> bool {
 }
 
 /// Writes an element, and waits until a peer has stored it.
+#[cfg(feature = "host")]
 pub(crate) async fn share(host: &Host, name: &str, element: &str) {
     let node = host.open::<Set>(name).await.expect("a document that opens");
     node.replicated(&add(&node, element), 1, LIMIT).await.expect("a peer with a store");

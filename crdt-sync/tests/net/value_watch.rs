@@ -11,6 +11,7 @@ use crdt_sync::store::MemoryStore;
 use crdt_sync::{Config, Node, NodeError, ValueWatch};
 use tokio::time::{sleep, timeout};
 
+#[cfg(feature = "host")]
 use crate::net::documents;
 use crate::net::support::{LIMIT, Set, add, builder, cluster, pace, until};
 
@@ -158,6 +159,7 @@ async fn a_burst_of_writes_runs_a_closure_once_and_the_last_drop_frees_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_watch_keeps_its_named_document_loaded_until_it_is_dropped() {
     pace();
     let ca = Ca::generate("test").unwrap();
@@ -177,6 +179,7 @@ async fn a_watch_keeps_its_named_document_loaded_until_it_is_dropped() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_watch_ends_with_the_shutdown_or_deletion_of_its_named_document() {
     let ca = Ca::generate("test").unwrap();
     let host = documents::builder(&ca, "a", &[]).store(MemoryStore::default()).start().await.unwrap();

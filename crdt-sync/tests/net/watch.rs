@@ -105,6 +105,7 @@ async fn each_of_many_watches_keeps_its_own_changes_while_others_come_and_go() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_watch_ends_with_the_shutdown_of_its_named_document() {
     let host = crate::net::documents::host(&Ca::generate("test").unwrap(), "a", &[]).await;
     let parts = host.open::<Set>("parts").await.unwrap();

@@ -4,9 +4,11 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use crdt_core::{Doc, Fork, GCounter, Json, LwwMap, OrMap};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Builder, Config, GoneForGood, Host, Node, Readiness, Reason, Replicated};
+use crdt_sync::{Builder, Config, GoneForGood, Node, Readiness, Reason, Replicated};
 use serde::{Deserialize, Serialize};
 
 use crate::net::support::{LIMIT, loopback, pace, reason_names, until};
@@ -55,6 +57,7 @@ async fn restarts_with_stores_reuse_the_replica_ids() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_document_that_cannot_reuse_ids_does_not_start() {
     let ca = Ca::generate("test").unwrap();
     let error = pod::<Json>(&ca, "a", &[]).reuse_replica_ids().start().await.unwrap_err().to_string();
@@ -93,6 +96,7 @@ async fn readiness_names_the_member_that_blocks_many_tombstones() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn readiness_warns_of_old_counter_entries_until_they_are_gone() {
     let ca = Ca::generate("test").unwrap();
     let root = pod::<Hits>(&ca, "a", &[]).start().await.unwrap();
@@ -135,6 +139,7 @@ fn unreadable(readiness: &Readiness) -> Option<(usize, &str)> {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_node_starts_with_values_that_it_cannot_decode_and_warns() {
     let ca = Ca::generate("test").unwrap();
     let dir = tempfile::tempdir().unwrap();

@@ -2,14 +2,19 @@
 
 mod clocks;
 mod collect;
+#[cfg(feature = "host")]
 mod deletions;
+#[cfg(feature = "host")]
 mod distance;
+#[cfg(feature = "host")]
 mod documents;
+#[cfg(feature = "host")]
 mod duties;
 mod few;
 mod fleet;
 mod handoff;
 mod history;
+#[cfg(feature = "host")]
 mod interrupted_transfers;
 mod invariants;
 mod joins;
@@ -20,6 +25,7 @@ mod oracle;
 mod order;
 mod overload;
 mod own;
+#[cfg(feature = "host")]
 mod promises;
 mod retire;
 mod splits;

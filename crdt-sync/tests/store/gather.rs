@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crdt_core::OrSet;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::Node;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Stored};
 use crdt_sync::store::{RedbStore, Store, StoreError};
-use crdt_sync::{Host, Node};
 
 use crate::net::support::{LIMIT, fast_net};
 use crate::store::file::path;
@@ -93,6 +95,7 @@ async fn small_updates_share_a_commit_unless_somebody_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn named_documents_support_an_unlimited_batching_delay() {
     let store = RedbStore::options().longest_wait(Duration::MAX).open(path("endless.redb")).unwrap();
     let identity = Ca::generate("shop").unwrap().issue("a").unwrap();

@@ -6,16 +6,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use crdt_core::{Dot, GCounter, ReplicaId};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Stored};
 use crdt_sync::status::Health;
 use crdt_sync::store::{DocumentInfo, NamedBatch, RedbStore, Store, StoreError, StoreFault};
-use crdt_sync::{Host, Node, Notice, Replicated, Subscription, WaitError};
+use crdt_sync::{Node, Notice, Replicated, Subscription, WaitError};
 
 use crate::net::support::{LIMIT, add, builder, until};
 use crate::store::file::{path, remove_open};
 
 /// Starts a host, and stores one write.
+#[cfg(feature = "host")]
 async fn start(file: &Path) -> (Host, Node<GCounter>) {
     let identity = Ca::generate("lost").unwrap().issue("a").unwrap();
     let builder = Host::builder().listen(([127, 0, 0, 1], 0).into()).identity(identity);
@@ -39,6 +42,7 @@ pub(super) async fn until_replaced<T: Replicated>(mut notices: Subscription<T>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn an_idle_host_reports_nothing_as_durable_while_its_file_is_missing() {
     let file = path("idle.redb");
     let elsewhere = path("elsewhere.redb");
@@ -58,6 +62,7 @@ async fn an_idle_host_reports_nothing_as_durable_while_its_file_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn a_drain_reports_the_documents_of_a_removed_file_as_unsaved() {
     let file = path("removed.redb");
     let (host, visits) = start(&file).await;
@@ -70,6 +75,7 @@ async fn a_drain_reports_the_documents_of_a_removed_file_as_unsaved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn the_shutdown_of_a_node_whose_file_was_removed_returns_false() {
     let file = path("node.redb");
     let store = RedbStore::open(&file).unwrap();
@@ -81,6 +87,7 @@ async fn the_shutdown_of_a_node_whose_file_was_removed_returns_false() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn a_node_reports_the_loss_of_its_file_before_the_error_of_the_next_attempt() {
     let file = path("retried.redb");
     let (host, visits) = start(&file).await;
@@ -123,6 +130,7 @@ impl Store for Cache {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_volatile_store_never_counts_as_lost() {
     let node = builder(&Ca::generate("test").unwrap(), "a").store(Cache).start().await.unwrap();
     node.shutdown().await;

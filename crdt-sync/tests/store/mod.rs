@@ -5,10 +5,12 @@ mod changed;
 mod disk;
 mod documents;
 mod drills;
+#[cfg(feature = "host")]
 mod feed;
 pub(crate) mod file;
 mod full;
 mod gather;
+#[cfg(feature = "host")]
 mod idle;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 mod injected;
@@ -28,6 +30,7 @@ mod removed;
 mod restart_log;
 mod restore;
 mod rights;
+#[cfg(feature = "host")]
 mod stocks;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_arch = "x86_64"))]
 mod syncs;

@@ -3,10 +3,13 @@
 use std::path::Path;
 
 use crdt_core::{Crdt, Json, LwwMap, OrSet, PnCounter, Text};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{RedbStore, StoreFile};
-use crdt_sync::{Host, Identity, Node, Replicated};
+use crdt_sync::{Identity, Node, Replicated};
 
+#[cfg(feature = "host")]
 use crate::net::documents::{self, Board};
 use crate::net::support::{self, LIMIT, Set};
 use crate::store::file::path;
@@ -28,6 +31,7 @@ async fn node(ca: &Ca, file: &Path) -> Node<Set> {
     support::builder(ca, "a").store(RedbStore::open(file).unwrap()).start().await.unwrap()
 }
 
+#[cfg(feature = "host")]
 async fn host(ca: &Ca, file: &Path) -> Host {
     documents::builder(ca, "a", &[]).store(RedbStore::open(file).unwrap()).start().await.unwrap()
 }
@@ -159,6 +163,7 @@ fn a_new_store_opens_after_a_compaction() {
 }
 
 /// Writes documents of each stored kind: JSON with a text, another struct, and a plain type. Each step is its own commit.
+#[cfg(feature = "host")]
 async fn write_and_remove(host: &Host) {
     let board = host.open::<Board>("board").await.unwrap();
     let map = host.open::<LwwMap<u8, String>>("map").await.unwrap();
@@ -184,6 +189,7 @@ async fn write_and_remove(host: &Host) {
     assert!(host.delete("deleted").await.unwrap());
 }
 
+#[cfg(feature = "host")]
 async fn assert_values(ca: &Ca, file: &Path) {
     let host = host(ca, file).await;
     let board = host.open::<Board>("board").await.unwrap();
@@ -199,6 +205,7 @@ async fn assert_values(ca: &Ca, file: &Path) {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn backups_and_compacted_files_have_no_removed_value_of_a_named_document() {
     let (ca, file) = (Ca::generate("test").unwrap(), path("store"));
     let running = host(&ca, &file).await;
@@ -219,6 +226,7 @@ async fn backups_and_compacted_files_have_no_removed_value_of_a_named_document()
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_text_that_a_host_has_only_received_stays_compact_in_its_backup() {
     const CHARACTERS: usize = 20_000;
     let ca = Ca::generate("test").unwrap();

@@ -5,13 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use crdt_core::{BoundedCounter, Dot, LwwMap, ReplicaId};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::proto::{Batch, Record, Snapshot};
 use crdt_sync::status::Health;
 use crdt_sync::store::{
     DifferenceKind, DiskFault, DocumentInfo, FaultyStore, NamedBatch, RedbStore, Store, StoreFault, StoreFile,
 };
-use crdt_sync::{GoneForGood, Host, Node, Reason};
+use crdt_sync::{GoneForGood, Node, Reason};
 
 use crate::net::support::{fast_net, loopback, pace, reserved, until};
 
@@ -145,12 +147,14 @@ fn a_backup_removes_the_part_file_of_a_killed_one_and_no_other_file() {
     assert!(fs::read(at("tuesday")).unwrap() == fs::read(at("wednesday")).unwrap());
 }
 
+#[cfg(feature = "host")]
 async fn host(path: &Path) -> Host {
     let host = Host::builder().listen("127.0.0.1:0".parse().unwrap());
     let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
     host.store(RedbStore::open(path).unwrap()).start().await.unwrap()
 }
 
+#[cfg(feature = "host")]
 async fn write(host: &Host, name: &str, size: usize) {
     let document = host.open::<LwwMap<u8, String>>(name).await.unwrap();
     let written = document.update(|map| map.insert(0, "x".repeat(size))).unwrap();
@@ -158,6 +162,7 @@ async fn write(host: &Host, name: &str, size: usize) {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn closed_files_are_checked_and_compared_by_document() {
     let dir = tempfile::tempdir().unwrap();
     let (path, copy) = (dir.path().join("store"), dir.path().join("backup"));
@@ -183,6 +188,7 @@ async fn closed_files_are_checked_and_compared_by_document() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn ten_small_documents_stay_small_in_the_file_after_thousands_of_writes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
@@ -236,6 +242,7 @@ async fn a_backup_over_its_original_has_no_rights() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn only_the_last_incarnation_holds_rights() {
     let dir = tempfile::tempdir().unwrap();
     for left in [75, 50, 25, 0] {
@@ -294,6 +301,7 @@ async fn the_retirement_of_a_restored_node_returns_only_its_unsold_units() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
     pace();
     let (ca, dir) = (Ca::generate("shop").unwrap(), tempfile::tempdir().unwrap());
@@ -331,6 +339,7 @@ async fn a_restored_host_names_its_stranded_rights_and_reclaims_them_once() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_backup_includes_writes_that_await_their_group_commit() {
     pace();
     let dir = tempfile::tempdir().unwrap();
@@ -349,6 +358,7 @@ async fn a_backup_includes_writes_that_await_their_group_commit() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn a_host_that_may_lack_data_gives_no_backup() {
     pace();
     let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());
@@ -378,6 +388,7 @@ async fn a_host_that_may_lack_data_gives_no_backup() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg(feature = "host")]
 async fn restore_as_new_keeps_expiry_times_and_counters_but_no_members() {
     pace();
     let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::generate("shop").unwrap());

@@ -8,9 +8,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crdt_core::BoundedCounter;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{DiskFault, FaultyStore, RedbStore, Store};
-use crdt_sync::{Config, GoneForGood, Host, NetConfig, Node, NodeError, Reason, TryError};
+use crdt_sync::{Config, GoneForGood, NetConfig, Node, NodeError, Reason, TryError};
 
 use crate::net::support::{LIMIT, until};
 use crate::store::file::path;
@@ -329,6 +331,7 @@ async fn a_rejected_clone_sells_nothing() {
 
 /// Each named document has its own list of incarnations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn rights_in_a_named_document_survive_a_restart() {
     let (file, ca) = (path("shops.redb"), authority());
     let host = async || {
@@ -353,6 +356,7 @@ async fn rights_in_a_named_document_survive_a_restart() {
 
 /// Hosts close the substream of an idle document. A sale that lacks rights reopens it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(feature = "host")]
 async fn rights_can_be_requested_from_an_idle_host() {
     let ca = authority();
     let mut net = NetConfig::default();

@@ -2,11 +2,14 @@
 
 use crdt_core::codec::Wire;
 use crdt_core::{Crdt, LwwRegister, Max, Min, OrMap, OrSet};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
+#[cfg(feature = "host")]
 use crdt_sync::host::OpenError;
 use crdt_sync::proto::{Config, Engine, Now, RecoverError, Stored};
 use crdt_sync::store::RedbStore;
-use crdt_sync::{Host, Node, Replicated, StartError};
+use crdt_sync::{Node, Replicated, StartError};
 
 use crate::net::support::fast_net;
 use crate::store::file::path;
@@ -82,6 +85,7 @@ async fn a_node_reports_and_keeps_the_records_that_a_new_required_field_hides() 
     assert_eq!((node.status().unwrap().engine.hidden_records, node.read(|prices| prices.len())), (0, Ok(3)));
 }
 
+#[cfg(feature = "host")]
 async fn host() -> Host {
     let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).net(fast_net());
     let host = host.identity(Ca::generate("shop").unwrap().issue("tokyo").unwrap());
@@ -89,6 +93,7 @@ async fn host() -> Host {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_named_document_has_the_type_of_its_last_write() {
     let first = host().await;
     let highest = first.open::<Max<u64>>("highest").await.unwrap();

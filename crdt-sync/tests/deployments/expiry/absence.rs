@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use crdt_core::clock::Stamp;
 use crdt_core::{Crdt, Doc, ExpiringLwwMap, GCounter};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::sim::SimRng;
-use crdt_sync::{Config, Host, Node, Replicated};
+use crdt_sync::{Config, Node, Replicated};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
@@ -250,6 +252,7 @@ fn a_deputy_frees_the_keys_if_the_lowest_name_lacks_the_field() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn a_named_document_skips_the_absent_host_and_still_asks_an_idle_one() {
     const AHEAD: Duration = Duration::from_secs(2 * 3600);
     simulate(1, async |network| {

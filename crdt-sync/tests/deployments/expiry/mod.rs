@@ -5,6 +5,7 @@ mod absence_model;
 mod cluster;
 mod history;
 mod model;
+#[cfg(feature = "host")]
 mod named;
 mod recovery;
 mod scenarios;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::sim::SimRng;
-use crdt_sync::{Config, Host, Node};
+use crdt_sync::{Config, Node};
 use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 
@@ -12,6 +14,8 @@ use crate::disk::{Disk, try_open};
 use crate::network::{Network, simulate};
 use crate::pod::{address, identity, pass, unseeded};
 use crate::seeds;
+#[cfg(not(feature = "host"))]
+use crate::stand_in::AsHost;
 
 const PODS: usize = 3;
 const TICK: Duration = Duration::from_millis(250);
@@ -37,25 +41,29 @@ impl History {
         // The log is too short for a partition, so the sides need a state transfer.
         (config.max_update_bytes, config.log_bytes, config.store_log_bytes) = (8 << 10, 8 << 10, 8 << 10);
         let rng = SimRng::seed_from_u64(seed);
-        Self { network, rng, config, is_named: seed % 2 == 1, disks: Default::default(), pods: Vec::new() }
+        let is_named = seed % 2 == 1 && cfg!(feature = "host");
+        Self { network, rng, config, is_named, disks: Default::default(), pods: Vec::new() }
     }
 
     async fn start(&mut self, number: usize) {
         let store = try_open(&self.disks[number]).unwrap();
         let peers = (0..PODS as u8).map(address);
-        let node = if self.is_named {
-            let host =
-                Host::builder().listen(address(number as u8)).identity(identity(&format!("host-{number}")));
-            let host = host.config(self.config.clone()).store(store).keep_all().peers(peers);
-            host.start().await.unwrap().open("app").await.unwrap()
-        } else {
-            unseeded(number as u8)
+        let node = match self.is_named {
+            #[cfg(feature = "host")]
+            true => {
+                let host = Host::builder()
+                    .listen(address(number as u8))
+                    .identity(identity(&format!("host-{number}")));
+                let host = host.config(self.config.clone()).store(store).keep_all().peers(peers);
+                host.start().await.unwrap().open("app").await.unwrap()
+            }
+            _ => unseeded(number as u8)
                 .peers(peers)
                 .config(self.config.clone())
                 .store(store)
                 .start()
                 .await
-                .unwrap()
+                .unwrap(),
         };
         self.pods.insert(number, Pod { readers: Readers::new(&node), node });
     }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crdt_core::{ExpiringLwwMap, LwwMap, LwwRegister, OrMap};
-use crdt_sync::{Host, Index, NodeError};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::{Index, NodeError};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
@@ -76,6 +78,7 @@ fn an_index_lists_a_key_whose_value_only_a_newer_build_can_read() {
 }
 
 #[test]
+#[cfg(feature = "host")]
 fn an_index_of_a_named_document_survives_its_shutdown_and_ends_with_its_deletion() {
     simulate(1, async |_| {
         let host = Host::builder().listen(address(0)).identity(identity("host-0")).keep_all();

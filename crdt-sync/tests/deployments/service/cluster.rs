@@ -22,6 +22,8 @@ use super::settings::Settings;
 use super::warnings::Warnings;
 use crate::model::{App, Edit};
 use crate::network::Network;
+#[cfg(not(feature = "host"))]
+use crate::stand_in::AsHost;
 
 /// The longest tick. A pod that becomes ready or exits ends the tick at once.
 const TICK: Duration = Duration::from_millis(200);

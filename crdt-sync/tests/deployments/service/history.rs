@@ -13,6 +13,8 @@ use super::cluster::Cluster;
 use super::pod::Fate;
 use super::settings::{HOUR, Settings, Waits};
 use crate::model::{Edit, WriteIds, has_garbage, journal};
+#[cfg(not(feature = "host"))]
+use crate::stand_in::AsHost;
 
 const STEPS: usize = 3;
 /// A condition on lag holds after 30 s, and the next scrape sees it.

@@ -25,7 +25,11 @@ fn forty_pods(program: Program) -> Settings {
 
 #[test]
 fn forty_pods_with_few_links_found_a_cluster_and_join_it_without_delay() {
-    for program in [Program::Node { evicts: false }, Program::Host] {
+    for program in [
+        Program::Node { evicts: false },
+        #[cfg(feature = "host")]
+        Program::Host,
+    ] {
         run(1, forty_pods(program), async |history| {
             history.cluster.is_calm = true;
             history.cluster.desired.replicas = history.settings.replicas;

@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crdt_sync::{Host, Node};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::Node;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use tokio::time::Instant;
@@ -14,6 +16,8 @@ use super::pod::{Drain, Fate, Join, Phase, Pod, Process};
 use super::readiness::Probe;
 use super::settings::Discovery;
 use crate::model::{App, Edit, journal};
+#[cfg(not(feature = "host"))]
+use crate::stand_in::{AsHost, Host};
 
 /// A power failure this soon after the first readiness may lose the record of it.
 const COMMIT_TIME: Duration = Duration::from_millis(100);
@@ -133,7 +137,7 @@ impl Cluster {
     }
 
     fn announce_stop(&mut self, name: &str, node: Node<App>) {
-        node.host().announce_stop();
+        node.announce_stop();
         assert!(!node.host().readiness().is_ready(), "{name} is ready after it has announced its stop");
         let notice = Duration::from_secs(*[0, 0, 0, 1, 5].choose(&mut self.rng).unwrap());
         if notice.is_zero() {

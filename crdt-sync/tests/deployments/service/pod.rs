@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crdt_sync::{Host, Identity, Node};
+#[cfg(feature = "host")]
+use crdt_sync::Host;
+use crdt_sync::{Identity, Node};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -13,6 +15,8 @@ use super::settings::{Program, Settings};
 use crate::disk::{Disk, try_open};
 use crate::model::{App, WriteIds, journal};
 use crate::pod::EVICT_AFTER;
+#[cfg(not(feature = "host"))]
+use crate::stand_in::{AsHost, Host};
 
 pub(super) struct Pod {
     pub(super) name: String,
@@ -168,10 +172,15 @@ impl Process {
     /// Starts the node or host, passes it to `started`, and waits until it is ready.
     pub(super) async fn join(self, started: &OnceLock<Host>) -> Node<App> {
         let Program::Node { evicts } = self.settings.program else {
-            let host = self.start_host().await;
-            started.get_or_init(|| host.clone());
-            host.wait_ready(Duration::MAX).await.unwrap();
-            return host.open_draft("app").await.unwrap();
+            #[cfg(feature = "host")]
+            {
+                let host = self.start_host().await;
+                started.get_or_init(|| host.clone());
+                host.wait_ready(Duration::MAX).await.unwrap();
+                return host.open_draft("app").await.unwrap();
+            }
+            #[cfg(not(feature = "host"))]
+            unreachable!("hosts need the feature");
         };
         let node = self.start_node(evicts).await;
         started.get_or_init(|| node.host());
@@ -196,6 +205,7 @@ impl Process {
         node.start().await.unwrap()
     }
 
+    #[cfg(feature = "host")]
     async fn start_host(self) -> Host {
         let mut host = Host::builder().listen(self.address).identity(self.identity).peers(self.peers);
         if self.must_join {

@@ -13,6 +13,8 @@ use super::pod::Fate;
 use super::settings::{HOUR, Waits, Workload};
 use crate::model::App;
 use crate::pod::EVICT_AFTER;
+#[cfg(not(feature = "host"))]
+use crate::stand_in::AsHost;
 
 /// Covers the idle timeout of a link, a dial, and the grace period of a problem.
 const TIME_TO_WARN: Duration = Duration::from_secs(30);

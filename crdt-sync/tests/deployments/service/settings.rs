@@ -83,7 +83,11 @@ impl Settings {
         let is_stateful = workload == Workload::StatefulSet;
         let cache = Duration::from_secs(*[0, 0, 5, 30].choose(rng).unwrap());
         let mut settings = Self {
-            program: if rng.random_ratio(1, 5) { Program::Host } else { Program::Node { evicts } },
+            program: if rng.random_ratio(1, 5) && cfg!(feature = "host") {
+                Program::Host
+            } else {
+                Program::Node { evicts }
+            },
             replicas,
             workload,
             discovery: if is_stateful && rng.random() { Discovery::List } else { Discovery::Dns { cache } },

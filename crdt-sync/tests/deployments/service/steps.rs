@@ -247,7 +247,7 @@ impl History {
                 self.cluster.log(format!("reload {name} with {secrets:?}"));
                 let pod = self.cluster.pods.get_mut(&name).unwrap();
                 pod.secrets = secrets;
-                pod.node().unwrap().host().reload(&secrets.identity(&name)).unwrap();
+                pod.node().unwrap().reload(secrets.identity(&name)).unwrap();
                 self.pause(1).await;
             }
         }

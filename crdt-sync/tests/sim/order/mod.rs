@@ -4,6 +4,7 @@
 
 mod cost;
 mod engines;
+#[cfg(feature = "host")]
 mod hosts;
 mod nodes;
 mod oracle;

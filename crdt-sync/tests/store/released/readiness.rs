@@ -4,9 +4,11 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use crdt_core::GCounter;
+#[cfg(feature = "host")]
+use crdt_sync::Host;
 use crdt_sync::certs::Ca;
 use crdt_sync::store::{RedbStore, Store};
-use crdt_sync::{Host, NetConfig, Node, Reason};
+use crdt_sync::{NetConfig, Node, Reason};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -53,6 +55,7 @@ impl Machine {
         node.store(store).start().await.unwrap()
     }
 
+    #[cfg(feature = "host")]
     async fn start_host(&self, store: RedbStore) -> Host {
         let host = Host::builder().listen(([127, 0, 0, 1], 0).into()).net(self.net.clone());
         let host = host.identity(self.ca.issue("oslo").unwrap()).peers(self.silent_peer.local_addr());
@@ -71,6 +74,7 @@ async fn a_waiting_node_keeps_waiting_although_it_has_data() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_waiting_host_keeps_waiting_although_it_has_data() {
     let machine = Machine::new();
     let host = machine.start_host(machine.copy("waiting-host.redb")).await;
@@ -90,6 +94,7 @@ async fn a_ready_node_is_ready_again_although_it_is_empty() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn a_complete_host_is_ready_again_although_it_is_empty() {
     let machine = Machine::new();
     let host = machine.start_host(machine.original("complete-host.redb")).await;
@@ -98,6 +103,7 @@ async fn a_complete_host_is_ready_again_although_it_is_empty() {
 }
 
 #[tokio::test]
+#[cfg(feature = "host")]
 async fn the_copy_of_a_complete_host_waits_for_its_peer() {
     let machine = Machine::new();
     let host = machine.start_host(machine.copy("complete-host.redb")).await;
