@@ -6,9 +6,8 @@ use crate::proto::drain::is_flushed;
 use crate::proto::machine::Machine;
 
 impl Loaded {
-    /// Lets the root document leave, and waits until its store and its peers have its data.
-    pub(super) async fn drain_root(&self, hub: &Hub) {
-        self.input(hub, Machine::begin_drain);
+    /// Waits until the document is flushed, and a peer has stored it.
+    pub(super) async fn wait_drained(&self, hub: &Hub) {
         self.wait_flushed(hub).await;
         self.wait_replicated(hub).await;
     }

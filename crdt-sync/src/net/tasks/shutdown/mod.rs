@@ -125,12 +125,19 @@ fn close_timeout(hub: &Hub, flushed: bool) -> Duration {
 
 /// Waits until the store and the peers have all data. Meanwhile the node makes further links, if no peer has received it.
 async fn flush(hub: &Arc<Hub>, named: &mut <Hub as HostLayer>::Drain) {
-    let flush_links = async { tokio::join!(hub.root.drain_root(hub), hub.flush(named)) };
+    let flush_links = async {
+        hub.input(Machine::begin_drain);
+        tokio::join!(hub.root.wait_drained(hub), hub.flush(named));
+        if hub.has_named_documents() {
+            // They can take long, and a peer may have left further updates of the root meanwhile.
+            hub.root.wait_drained(hub).await;
+        }
+    };
     if hub.store_handle.is_configured {
         // The store has the data, so the search for a peer must not delay or fail the shutdown.
         tokio::select! {
             biased;
-            _ = flush_links => return hub.set_wants_links(false),
+            () = flush_links => return hub.set_wants_links(false),
             never = survivors::seek_copy(hub) => match never {},
         }
     }
