@@ -1,7 +1,7 @@
 //! The seam between a node and the layer for named documents.
 //!
 //! The node calls that layer only through [`HostLayer`] and [`DocumentLayer`]. It has two implementations: `host` with the feature
-//! of that name, and otherwise `standalone`. Each default method is right for a node without named documents. The alias `layer`
+//! of that name, and otherwise `standalone`. Each default method is right for a node that loads no named document. The alias `layer`
 //! names the implementation, whose `Settings`, `State`, `LinkState` and `DocumentState` the node holds without reading them.
 //!
 //! The layer also serves the second stream of each link, and decides whether the member is *complete*: known to have lost no data.
@@ -136,11 +136,11 @@ pub(crate) trait HostLayer {
 
     // Shutdown, in this order.
 
-    /// Hands over the escrow rights that hosts share evenly.
+    /// Notes the data that the shutdown must deliver, and hands over the escrow rights that hosts share evenly.
     async fn hand_over(self: &Arc<Self>) -> Self::Drain;
     /// Waits until the store and the peers have all named documents and deletions.
     async fn flush(self: &Arc<Self>, drain: &mut Self::Drain) {}
-    /// Counts the named documents that still depend on this member.
+    /// Counts the named documents that still depend on this member. The node sets `is_complete`.
     fn drain_report(self: &Arc<Self>, drain: Self::Drain) -> DrainReport {
         DrainReport::default()
     }

@@ -1,4 +1,4 @@
-//! Implements `HostContext`, the view of a host and all its links on which `proto` decides.
+//! Implements `HostContext`, the view of a host and all its links on which `host::proto` decides.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Implements `HostEffects`: the memory and disk operations that the background tasks in `proto` request.
+//! Implements `HostEffects`: the memory and disk operations that the background tasks in `host::proto` request.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -17,11 +17,10 @@ use crate::host::proto::replica_hosts::completeness::HISTORY_KEY;
 use crate::host::proto::replica_hosts::context::HostContext;
 use crate::host::proto::replica_hosts::lookup::is_awaited;
 use crate::host::proto::tasks::effects::{HostEffects, Outcome};
-use crate::proto::drain;
 use crate::proto::machine::Machine;
 use crate::proto::membership::name_set::NameSet;
 use crate::proto::names::Key;
-use crate::proto::{Now, Placement, Token};
+use crate::proto::{Now, Placement, Token, drain};
 use crate::sim::error::SimError;
 use crate::store::Store;
 

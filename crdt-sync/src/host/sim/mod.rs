@@ -1,14 +1,14 @@
 //! Simulates hosts with many documents, in virtual time.
 //!
-//! This file implements the network and the clock. The simulated hosts only perform effects, and `proto` makes every
+//! This file implements the network and the clock. The simulated hosts only perform effects, and `host::proto` makes every
 //! decision (I17). A *cluster host* also runs membership, expiry and placement. A *plain host* only exchanges
 //! documents.
 //!
 //! - `disk`: the disk of a host, and its commits
 //! - `host`: the documents of one host, and its commits
 //! - `link`: one link of a host
-//! - `context`: the view of a host that `proto` decides on
-//! - `effects`: memory and disk operations for the background tasks in `proto`
+//! - `context`: the view of a host that `host::proto` decides on
+//! - `effects`: memory and disk operations for the background tasks in `host::proto`
 //! - `duties`: the scheduling of these tasks
 //! - `cluster`: fault injection and operator actions for cluster hosts
 //! - `absence`: per-request checks for unreachable members

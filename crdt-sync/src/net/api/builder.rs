@@ -17,11 +17,9 @@ use crate::net::document::guard::DocumentGuard;
 use crate::net::document::node_task::node_task;
 use crate::net::document::store::StoreHandle;
 use crate::net::document::typed::Document;
-use crate::net::env;
 use crate::net::env::BoxFuture;
 use crate::net::error::StartError;
 use crate::net::hub::{Hub, Parts, spawn};
-use crate::net::layer;
 use crate::net::link::peer_table::DialTarget;
 use crate::net::replicated::{Replicated, SharedMachine};
 use crate::net::runtime::NodeRuntime;
@@ -30,15 +28,13 @@ use crate::net::seam::{HostLayer, Start};
 use crate::net::tasks::dial::lan::Lan;
 use crate::net::tasks::dial::members::link_members;
 use crate::net::tasks::dial::start_dialling;
-use crate::net::tasks::join;
-use crate::net::tasks::monitor;
 use crate::net::tasks::persist::root;
-use crate::net::tasks::presence;
-use crate::net::tasks::{accept, timers};
+use crate::net::tasks::{accept, join, monitor, presence, timers};
 use crate::net::tls::certs::{Identity, check_name};
 use crate::net::transport::allowlist::Network;
 use crate::net::transport::socket;
 use crate::net::transport::trust::{Trust, explain};
+use crate::net::{env, layer};
 use crate::proto::document::Typed;
 use crate::proto::machine::Machine;
 use crate::proto::readiness::origin::StoreOrigin;
@@ -341,7 +337,6 @@ impl Settings {
         config.reuse_replica_ids |= self.reuse_replica_ids;
         config.retire_after = self.retire_after.or(config.retire_after);
         config.evict_after = self.evict_after.or(config.evict_after);
-
         check_names(identity, &config, &self.peers)?;
         Ok(config)
     }
@@ -440,7 +435,6 @@ impl Settings {
 /// Spawns a node's background tasks.
 fn start_tasks(hub: &Arc<Hub>, peers: Vec<DialTarget>) {
     tokio::spawn(node_task(root::run_store(hub.clone()).instrument(hub.span())));
-
     spawn(hub, presence::refresh(hub.clone()));
     spawn(hub, monitor::close_expired_links(hub.clone()));
     if hub.has_named_documents() {

@@ -1,9 +1,9 @@
-//! The public handles and their builders.
+//! The public handles, and the builder of a node.
 //!
 //! - `subscription`: events of a node
 //! - `blocking`: lets a thread of the application wait for a task
-//! - `exit`: flushes a host that outlives `main`
-//! - `host_guard`: shuts a host down when its last handle is dropped
+//! - `exit`: flushes a node that outlives `main`
+//! - `host_guard`: shuts a node down when its last handle is dropped
 //! - `node`: `Node`, one document
 //! - `bulk`: edits of many items, in several updates
 //! - `rules`: writes that are validated by a rule
@@ -23,7 +23,7 @@
 //! - `pipe`: links to client replicas
 //! - `stream`: a client link over a byte stream
 //! - `presence`: the presence of client replicas
-//! - `node_internals`: the same for `Node`
+//! - `node_internals`: the methods of `Node` that only our other crates need
 //! - `compile_tests`: programs that must not compile
 
 // Rustdoc lists the methods of `Node` and `Host` in the order of the modules, so the main ones come first.

@@ -20,15 +20,12 @@ use std::time::Duration;
 use parking_lot::RwLockWriteGuard;
 
 use super::Hub;
-use crate::net::document::effects::Effects;
-use crate::net::document::effects::Urgency;
-use crate::net::document::loaded::PeerSink;
-use crate::net::document::loaded::{Loaded, Unlock, WriteLock};
+use crate::net::document::effects::{Effects, Urgency};
+use crate::net::document::loaded::{Loaded, PeerSink, Unlock, WriteLock};
 use crate::net::seam::{DocumentLayer, HostLayer};
 use crate::net::status::notice::Notice;
-use crate::proto::PeerError;
 use crate::proto::machine::Machine;
-use crate::proto::{Event, Now, PeerId, WalkRole};
+use crate::proto::{Event, Now, PeerError, PeerId, WalkRole};
 
 /// Returns an engine without the type of its document, so that the code for its effects is compiled only once.
 type EraseType<D> = fn(&mut Machine<D>) -> &mut Machine;

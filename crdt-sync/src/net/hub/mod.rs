@@ -24,13 +24,10 @@ use tracing::Instrument;
 
 use self::store_task::StoreTask;
 use super::config::NetConfig;
-use super::document::loaded::Loaded;
-use super::document::loaded::PeerSink;
+use super::document::loaded::{Loaded, PeerSink};
 use super::document::presence::Presences;
 use super::document::store::StoreHandle;
-use super::env;
 use super::error::NodeError;
-use super::layer;
 use super::link::connection::Link;
 use super::link::table::{Links, STABLE_LINK_AGE};
 use super::replicated::SharedMachine;
@@ -47,13 +44,13 @@ use super::transport::admission::HandshakeLimits;
 use super::transport::allowlist::{HandshakeGate, Network};
 use super::transport::link_error::{Close, LinkError};
 use super::transport::trust::Trust;
+use super::{env, layer};
 use crate::net::document::guard::DocumentGuard;
 use crate::net::document::node_task::node_task;
-use crate::proto::PeerError;
 use crate::proto::activity::Flow;
 use crate::proto::machine::Machine;
 use crate::proto::readiness::join::Join;
-use crate::proto::{Now, PeerId};
+use crate::proto::{Now, PeerError, PeerId};
 
 /// The maximum number of events by which a subscriber may lag. The first subscription preallocates the whole buffer.
 const MAX_SUBSCRIBER_EVENTS: usize = 1 << 20;

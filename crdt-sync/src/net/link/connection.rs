@@ -11,14 +11,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::net::document::loaded::PeerSink;
-use crate::net::env;
-use crate::net::layer;
 use crate::net::status::report::{LinkStatus, Traffic};
 use crate::net::tls::validity::Validity;
 use crate::net::transport::link_error::Close;
 use crate::net::transport::quic::DATAGRAM_BUFFER;
 use crate::net::transport::socket::canonical;
 use crate::net::transport::trust::chain_of;
+use crate::net::{env, layer};
 use crate::proto::activity::{Activity, PROGRESS_BYTES};
 use crate::proto::{PeerError, PeerId};
 

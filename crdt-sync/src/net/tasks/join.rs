@@ -1,4 +1,5 @@
-//! Feeds the dial state into the root document's [join](crate::proto::readiness::join), its initial sync.
+//! Feeds the dial state into the root document's [join](crate::proto::readiness::join), its initial sync, and runs the
+//! periodic review of the member's standing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,17 +7,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::wait::within;
+use super::wait::{POLL_INTERVAL, within};
 use crate::net::env::{self, BoxFuture};
 use crate::net::hub::Hub;
 use crate::net::link::peer_table::{DialPhase, DialTarget};
 use crate::net::link::table::Links;
 use crate::net::seam::HostLayer;
-use crate::net::tasks::wait::POLL_INTERVAL;
 use crate::proto::machine::Machine;
 use crate::proto::membership::roster::stored::ReadinessMark;
-use crate::proto::readiness::join::Join;
-use crate::proto::readiness::join::{Dials, Untried};
+use crate::proto::readiness::join::{Dials, Join, Untried};
 use crate::proto::readiness::origin::StoreOrigin;
 use crate::proto::readiness::{FEW_PEERS, TICK};
 

@@ -3,7 +3,7 @@
 //! - `timers`: the timer and the conflicts of one loaded document
 //! - `wait`: the calls that wait for updates, peers or the store
 //! - `persist`: writes to the store
-//! - `join`: drives the root document's initial sync
+//! - `join`: drives the root document's initial sync, and the review of the readiness
 //! - `presence`: replicates client presence
 //! - `stream`: sends and receives the root document's frames
 //! - `handshake`: authenticates a peer, and picks the one connection that both sides keep

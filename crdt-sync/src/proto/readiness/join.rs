@@ -8,14 +8,14 @@
 //! ```
 //!
 //! A node without peers starts in `Ended`. So does a node that has data and has been ready, unless its store lists awaited
-//! updates. The rules implement the [readiness rule](super::origin), as those of a [host](crate::host::proto::replica_hosts::bootstrap) do. The state machine
+//! updates. The rules implement the [readiness rule](super::origin), as those of a host do. The state machine
 //! is separate, because a node proves completeness with version vectors, and a host with a comparison of documents.
 //!
 //! | | the node waits | failure that the rule prevents |
 //! |---|---|---|
 //! | N1 | for the first attempt to dial each configured address, and for the hello on each link; while no peer is complete, also for each discovered member | the first peer to respond is new too |
 //! | N2 | for the updates that each linked member had at first, also beyond the end of the link; later writes add nothing | a new peer has only its own first write |
-//! | N3 | for one dial timeout after startup, unless a peer is [complete](crate::host::proto::replica_hosts::review) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
+//! | N3 | for one dial timeout after startup, unless a peer is [complete](super::state::Certainty) and does not wait itself, and a member list has arrived | a DNS lookup fails; its only peer is new, and has yet to find the others; its seed crashes, and it knows no other member |
 //! | N4 | for clause 3, if it is new and no peer is complete; after a member was held back, also for the data that this member has got since | two new pods behind a blocked port become ready, and a deployment stops the others |
 //!
 //! | | exception and end | failure that the rule prevents |

@@ -14,7 +14,7 @@
 //! A member that is not ready announces its [blocker](crate::proto::readiness::status_note::JoinBlocker), by which its peers know
 //! whether it is held back. It does not pass on the blocker of another member, so no two members wait for each other.
 //!
-//! [`join`](super::join) applies the rule to the unnamed document, and [`bootstrap`](crate::host::proto::replica_hosts::bootstrap) to named documents.
+//! [`join`](super::join) applies the rule to the unnamed document, and the host's `bootstrap` to named documents.
 //! Readiness does not imply completeness, which guards escrow rights, request keys and placement.
 
 use crate::proto::machine::Machine;

@@ -6,8 +6,7 @@ use crdt_core::Doc;
 
 use super::host::Host;
 use crate::host::net::error::DeleteError;
-use crate::host::net::tasks::persist;
-use crate::host::net::tasks::{deletions, keepers};
+use crate::host::net::tasks::{deletions, keepers, persist};
 use crate::host::proto::replica_hosts::barrier::SyncBarrier;
 use crate::net::api::node::Node;
 use crate::net::document::held_locks::{HeldLock, LockMode};

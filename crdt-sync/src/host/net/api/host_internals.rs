@@ -25,8 +25,7 @@ use crate::net::error::WaitError;
 use crate::net::replicated::Replicated;
 use crate::net::seam::HostLayer;
 use crate::net::status::store_health::Health;
-use crate::net::tasks::wait::expedited;
-use crate::net::tasks::wait::within;
+use crate::net::tasks::wait::{expedited, within};
 use crate::proto::machine::Machine;
 use crate::proto::{Silent, Token};
 

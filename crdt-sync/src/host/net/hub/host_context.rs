@@ -1,4 +1,4 @@
-//! Implements `HostContext`, through which the sans-I/O logic in `proto` accesses the host and all its links.
+//! Implements `HostContext`, through which the sans-I/O logic in `host::proto` accesses the host and all its links.
 
 use std::ops::Deref;
 use std::sync::Arc;

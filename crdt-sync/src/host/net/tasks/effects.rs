@@ -1,4 +1,4 @@
-//! Implements `HostEffects`, which provides I/O and locking to the sans-I/O duties in `proto`.
+//! Implements `HostEffects`, which provides I/O and locking to the sans-I/O duties in `host::proto`.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,8 +8,7 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::sleep;
 
-use super::documents;
-use super::persist;
+use super::{documents, persist};
 use crate::host::net::error::OpenError;
 use crate::host::proto::multidoc::backlog::Backlog;
 use crate::host::proto::multidoc::eviction::named_config;
@@ -254,7 +253,6 @@ impl HostEffects for Driver {
 
     async fn flushed(&self, document: &DocumentGuard) -> bool {
         document.wait_flushed(self).await;
-
         true
     }
 

@@ -9,8 +9,7 @@ use tokio::time::sleep;
 use super::effects::Driver;
 use crate::host::proto::tasks::moves::{MoveTask, NextPoll};
 use crate::net::hub::Hub;
-use crate::net::tasks::wait::POLL_INTERVAL;
-use crate::net::tasks::wait::within;
+use crate::net::tasks::wait::{POLL_INTERVAL, within};
 
 /// The initial backoff between rounds. Any change resets the backoff to this value.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! Periodically re-evaluates the host's completeness, and waits for responses from replica hosts. The rules are in
+//! Reviews the host's completeness, and waits for responses from replica hosts. The rules are in
 //! `host::proto::replica_hosts`.
 
 use std::sync::Arc;

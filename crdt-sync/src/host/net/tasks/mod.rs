@@ -5,7 +5,7 @@
 //! - `evicted`: reads copies of evicted documents
 //! - `feed`: reads the change feed
 //! - `documents`: opens, loads and forgets named documents
-//! - `effects`: provides I/O and locking for the duties in `proto`
+//! - `effects`: provides I/O and locking for the duties in `host::proto`
 //! - `keepers`: reviews the links, and waits for responses from other members
 //! - `handover`: hands off and drops documents that are no longer assigned to the host
 //! - `deletions`: validates deletion calls, and responds to *sync* requests

@@ -11,8 +11,7 @@ use crate::host::net::error::OpenError;
 use crate::host::proto::tasks::stock::{EscrowReview, Reclaim};
 use crate::net::env::BoxFuture;
 use crate::net::hub::Hub;
-use crate::net::tasks::wait::POLL_INTERVAL;
-use crate::net::tasks::wait::within;
+use crate::net::tasks::wait::{POLL_INTERVAL, within};
 
 /// How often an idle review checks the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);

@@ -78,8 +78,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::proto::readiness::origin::StoreOrigin;
-use crate::proto::readiness::state::Certainty;
-use crate::proto::readiness::state::HostState;
+use crate::proto::readiness::state::{Certainty, HostState};
 
 /// A member without a link is *unreachable* after this time without a packet. The delay lets a request outlast a peer's
 /// restart.

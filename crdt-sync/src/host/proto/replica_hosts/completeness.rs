@@ -13,8 +13,7 @@ use crate::host::proto::multidoc::mux::notes::Notes;
 use crate::host::proto::placement::Placement;
 use crate::proto::names::Key;
 use crate::proto::readiness::origin::StoreOrigin;
-use crate::proto::readiness::state::Certainty;
-use crate::proto::readiness::state::HostState;
+use crate::proto::readiness::state::{Certainty, HostState};
 use crate::proto::readiness::status_note::{JoinBlocker, Trust, prefix_hash};
 
 /// The key under which the store's tombstone table has the placement history.

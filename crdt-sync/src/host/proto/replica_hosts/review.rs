@@ -12,11 +12,8 @@ use crate::host::proto::deletion::{Horizon, HostRecord, MemberFlags};
 use crate::host::proto::placement::Placement;
 use crate::proto::error::PeerError;
 use crate::proto::machine::{Donor, Machine};
-use crate::proto::readiness::state::Certainty;
-use crate::proto::readiness::state::HostState;
-use crate::proto::readiness::state::Silent;
-use crate::proto::readiness::status_note::Times;
-use crate::proto::readiness::status_note::{JoinBlocker, StatusNote, prefix_hash};
+use crate::proto::readiness::state::{Certainty, HostState, Silent};
+use crate::proto::readiness::status_note::{JoinBlocker, StatusNote, Times, prefix_hash};
 use crate::proto::time::Now;
 
 /// The result of a [`review`].

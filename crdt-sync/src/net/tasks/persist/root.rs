@@ -22,8 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::close::{CloseGuard, close};
 use super::commit::{RETRY_BACKOFF, commit, next_batch};
-use super::roster;
-use super::{checkpoint, data_loss};
+use super::{checkpoint, data_loss, roster};
 use crate::net::document::guard::DocumentGuard;
 use crate::net::env::{self, jitter, spawn_blocking};
 use crate::net::error::StartError;

@@ -8,14 +8,13 @@ use tokio::time::sleep;
 use super::CLOSE_TIME;
 use crate::net::hub::Hub;
 use crate::net::tasks::shutdown;
-use crate::net::tasks::wait::POLL_INTERVAL;
-use crate::net::tasks::wait::{flush_store, within};
+use crate::net::tasks::wait::{POLL_INTERVAL, flush_store, within};
 use crate::proto::machine::Machine;
 
 /// How long a drop waits for the lock of a document, only to count its writes.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 
-/// Shuts down a host whose last handle was dropped, and then frees its port.
+/// Shuts down a node whose last handle was dropped, and then frees its port.
 pub(in crate::net) fn release(hub: Arc<Hub>) -> impl Future<Output = ()> {
     // A caller of `shutdown` has the report, and needs no warning.
     let is_unreported = hub.shutdown.get().is_none();
@@ -36,7 +35,7 @@ pub(in crate::net) fn release(hub: Arc<Hub>) -> impl Future<Output = ()> {
     }
 }
 
-/// Waits until the store and one connected peer have the writes so far. The host goes on, unless its shutdown has begun.
+/// Waits until the store and one connected peer have the writes so far. The node goes on, unless its shutdown has begun.
 pub(in crate::net) async fn flush(hub: Arc<Hub>) {
     if hub.shutdown.get().is_some() {
         shutdown::drain(&hub).await;

@@ -1,4 +1,4 @@
-//! Graceful shutdown of one document or a whole host.
+//! Graceful shutdown of a node with all its documents.
 
 pub(in crate::net) mod exit;
 mod flush;
@@ -32,7 +32,7 @@ const MAX_DEPARTURE_TIME: Duration = Duration::from_secs(1);
 /// The time for the last packets, before the socket closes.
 pub(super) const CLOSE_TIME: Duration = Duration::from_millis(20);
 
-/// Gracefully shuts down the host and all its documents. All callers get the same report.
+/// Gracefully shuts down the node and all its documents. All callers get the same report.
 ///
 /// The shutdown runs in a task, so it goes on if the caller drops the future.
 #[inline(never)]
@@ -168,8 +168,8 @@ async fn wait_for_id_handoff(hub: &Hub) {
     }
 }
 
-/// Announces that peers need not wait for this host, which keeps no data and has delivered all that it had. Does nothing while
-/// the host holds or expects escrow rights.
+/// Announces that peers need not wait for this node, which keeps no data and has delivered all that it had. Does nothing while
+/// the node holds or expects escrow rights.
 ///
 /// Returns `false` if the members that stay are unreachable, or still lack data after `limit`. `links_made` is the count before the shutdown.
 async fn depart(hub: &Hub, limit: Duration, links_made: u64) -> bool {
