@@ -14,7 +14,7 @@ use crate::proto::readiness::origin::StoreOrigin;
 use crate::proto::readiness::state::{Certainty, Standing};
 use crate::proto::readiness::status_note::{Trust, prefix_hash};
 
-/// The linked members by name, each with its last announcement, if there was one.
+/// The linked members by name, each with its last announcement, once it has responded to the fence.
 pub(super) type Peers = BTreeMap<String, Option<Trust>>;
 
 pub(super) struct Completeness {
@@ -117,10 +117,9 @@ impl Completeness {
         let running =
             engine.members().into_iter().filter(|member| is_sparse && member.state == MemberState::Here);
         let relayed: BTreeSet<String> = running.map(|member| member.name).collect();
-        // A member's data can arrive before its roster, which may name further members.
-        let has_delivered = |name: &str| Donor::find(donors, name).is_some_and(|donor| donor.has_same_roster);
+
         engine.present_members().iter().chain(peers.keys()).all(|name| match peers.get(name) {
-            Some(theirs) => theirs.is_some() && has_delivered(name),
+            Some(theirs) => theirs.is_some() && Donor::find(donors, name).is_some(),
             None => relayed.contains(name) || self.early_donors.contains(name),
         })
     }

@@ -54,6 +54,7 @@ pub(crate) struct State {
 pub(crate) struct LinkState {
     keeps_all: OnceLock<bool>,
     trust: Mutex<Option<Trust>>,
+    is_compared: AtomicBool,
 }
 
 impl HostLayer for Hub {
@@ -138,7 +139,8 @@ impl HostLayer for Hub {
 }
 
 fn peers(hub: &Hub) -> Peers {
-    hub.live_links().iter().map(|link| (link.name.clone(), hub.peer_trust(link))).collect()
+    let trust = |link: &Link| hub.peer_trust(link).filter(|_| link.named.is_compared.load(Ordering::Relaxed));
+    hub.live_links().iter().map(|link| (link.name.clone(), trust(link))).collect()
 }
 
 /// Updates the completeness from the links, and announces a change to the peers.
@@ -225,18 +227,27 @@ async fn read(
         let on_progress = hub.progress_recorder(&link.activity.received);
         encoding.next_frame(&mut stream, second_frame_limit(hub), &mut frame, on_progress).await?;
         link.frames_received.fetch_add(1, Ordering::Relaxed);
-        match second_stream::receive(&frame).map_err(|error| LinkError::Protocol(error.into()))? {
-            Received::Hello { keeps_all } => _ = link.named.keeps_all.set(keeps_all),
-            Received::Status(note) => {
-                *link.named.trust.lock() = Some(note.trust);
-                hub.needs_review.notify_one();
-            }
-            Received::Respond(frames) => {
-                for frame in frames {
-                    // The writer's end also ends this function.
-                    let _ = responses.send(frame).await;
+        let frames =
+            match second_stream::receive(&frame).map_err(|error| LinkError::Protocol(error.into()))? {
+                Received::Hello { keeps_all } => {
+                    link.named.keeps_all.get_or_init(|| keeps_all);
+                    vec![second_stream::fence()]
                 }
-            }
+                Received::Status(note) => {
+                    *link.named.trust.lock() = Some(note.trust);
+                    hub.needs_review.notify_one();
+                    Vec::new()
+                }
+                Received::Compared => {
+                    link.named.is_compared.store(true, Ordering::Relaxed);
+                    hub.needs_review.notify_one();
+                    Vec::new()
+                }
+                Received::Respond(frames) => frames,
+            };
+        for frame in frames {
+            // The writer's end also ends this function.
+            let _ = responses.send(frame).await;
         }
         tokio::task::coop::consume_budget().await;
     }

@@ -21,12 +21,17 @@ const VERSION: u8 = 1;
 /// The reason for closing the substream of a document that the sender lacks.
 const ABSENT: u8 = 2;
 
+/// The depth and the prefix of the range whose response ends a comparison.
+const FENCE: (u8, u64) = (8, u32::MAX as u64);
+
 /// The meaning of a peer's frame.
 pub(super) enum Received {
     Hello {
         keeps_all: bool,
     },
     Status(StatusNote),
+    /// The response to the [`fence`].
+    Compared,
     /// The frames that the peer waits for, if any.
     Respond(Vec<Vec<u8>>),
 }
@@ -34,6 +39,12 @@ pub(super) enum Received {
 /// Returns the first frames. The empty horizon of the second one is that of a new store, which no peer rejects.
 pub(super) fn greeting() -> [Vec<u8>; 2] {
     [vec![HELLO, VERSION, 0], [&[WANT][..], &TOMBSTONES_KEY, &[0; 16]].concat()]
+}
+
+/// Returns the request that follows the peer's hello. The peer's roster, which may name further members, has that round trip to
+/// arrive on the first stream.
+pub(super) fn fence() -> Vec<u8> {
+    numbered(&[RANGES, FENCE.0], FENCE.1, &[0; 8])
 }
 
 pub(super) fn status(note: &StatusNote) -> Vec<u8> {
@@ -62,6 +73,7 @@ pub(super) fn receive(frame: &[u8]) -> Result<Received, FrameError> {
                 return Ok(Received::Status(note));
             }
         }
+        DIGESTS if (reader.u8()?, reader.number()?) == FENCE => return Ok(Received::Compared),
         OPEN => responses.push(numbered(&[CLOSE], reader.number()?, &[ABSENT])),
         // The node has no copy that a tombstone could bury.
         SYNC => responses.push(numbered(&[SYNCED], reader.number()?, &[])),
