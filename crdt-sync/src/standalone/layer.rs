@@ -35,8 +35,11 @@ use crate::store::StoreError;
 /// The number of responses that may wait for the stream. Beyond it, the node stops reading.
 const MAX_QUEUED_RESPONSES: usize = 64;
 
-pub(crate) type Settings = ();
-pub(crate) type DocumentState = ();
+#[derive(Default)]
+pub(crate) struct Settings {}
+
+#[derive(Default)]
+pub(crate) struct DocumentState {}
 
 impl DocumentLayer for DocumentState {}
 
@@ -61,7 +64,7 @@ impl HostLayer for Hub {
     /// The escrow rights that no peer has taken over.
     type Drain = u64;
 
-    async fn open((): Settings, start: Start<'_>) -> Result<State, StoreError> {
+    async fn open(_: Settings, start: Start<'_>) -> Result<State, StoreError> {
         Ok(State {
             completeness: Mutex::new(Completeness::new(*start.origin, !start.net.dial_members)),
             announcement: watch::Sender::default(),
