@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use crdt_sync::host::fuzzing;
-use crdt_sync::proto::{Now, PeerId};
+use crdt_sync::proto::{self, Now, PeerId};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let (kind, parts) = crdt_fuzz::bytes::parts(input);
     match (kind, &parts[..]) {
         (b"link", frames) => fuzzing::link(frames),
         (b"tombstones", [head, records @ ..]) => fuzzing::tombstones(head, records),
-        (b"roster", [bytes]) => fuzzing::roster(bytes),
-        (b"early", [frame]) => fuzzing::early(frame),
+        (b"roster", [bytes]) => proto::fuzzing::roster(bytes),
+        (b"early", [frame]) => proto::fuzzing::early(frame),
         (b"presence", [fields]) => crdt_sync::fuzz_presence(fields),
         (b"member", frames) => member(frames),
         _ => {}

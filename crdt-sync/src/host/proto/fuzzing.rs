@@ -2,21 +2,11 @@
 
 use std::time::Duration;
 
-use crdt_core::Json;
-
 use super::deletion::tombstone::Tombstone;
 use super::deletion::{HEADER_KEY, Horizon, Tombstones};
 use super::multidoc::mux::{CloseReason, Mux, MuxEvent, SubstreamParams};
-use crate::proto::config::Config;
-use crate::proto::document::Typed;
-use crate::proto::machine::Machine;
-use crate::proto::membership::roster::Roster;
-use crate::proto::membership::roster::stored::disown_roster;
-use crate::proto::peer_id::PeerId;
-use crate::proto::time::Now;
-use crate::proto::wire::vector;
+use crate::proto::fuzzing::NOW;
 
-const NOW: Now = Now { mono: Duration::from_secs(1), wall_ms: 1_700_000_000_000 };
 const KEEP: Duration = Duration::from_secs(3600);
 
 /// Passes frames to a link until it rejects one. Only the engine of a running substream may receive data.
@@ -57,20 +47,6 @@ pub fn link(frames: &[&[u8]]) {
     }
 }
 
-/// Passes a frame to an empty document as early data, with and without a valid header. The hello must still follow.
-pub fn early(frame: &[u8]) {
-    let mut typed =
-        Machine::<Typed<Json>>::named(Config::new("fuzz"), [1; 32], NOW, false).expect("the defaults");
-    let engine = typed.erased_mut();
-    let peer = PeerId(0);
-    engine.connected(peer, "peer", NOW);
-    let head = [&[0][..], &vector::hash(engine.vector()).to_le_bytes()].concat();
-    engine.handle_early(peer, &[&head, frame].concat(), NOW);
-    engine.handle_early(peer, frame, NOW);
-    let frames = std::iter::from_fn(|| engine.poll_transmit(peer, 8192, NOW)).take(3).count();
-    assert!(matches!(frames, 1 | 2), "only a hello and a report leave before the hello of the peer");
-}
-
 /// Reads the header of a table, and merges tombstones into it. The host must be able to read back every row that it
 /// writes.
 pub fn tombstones(head: &[u8], records: &[&[u8]]) {
@@ -90,17 +66,4 @@ pub fn tombstones(head: &[u8], records: &[&[u8]]) {
     let rows = |table: &Tombstones| [HEADER_KEY, key].map(|key| (key, table.row(&key).unwrap_or_default()));
     let again = Tombstones::recover(rows(&table).into(), KEEP).expect("written rows are valid");
     assert_eq!(rows(&again), rows(&table));
-}
-
-/// Reads a stored roster. The host must read it again after a save, and after a restore as a new host.
-pub fn roster(bytes: &[u8]) {
-    let mut roster = Roster::default();
-    let config = Config::new("fuzz");
-    if roster.load(bytes, &config).is_err() {
-        return;
-    }
-    roster.set_shape(b"another shape");
-    for written in roster.save().into_iter().chain([disown_roster(bytes, "").expect("a valid roster")]) {
-        assert_eq!(Roster::default().load(&written, &config), Ok(()));
-    }
 }
