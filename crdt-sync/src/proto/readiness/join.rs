@@ -221,7 +221,10 @@ impl Wait {
     fn track_held_back(&mut self, engine: &Machine, dials: &Dials) {
         self.outdated.extend(&dials.held_back);
         let needs_responses = self.needs_responses(engine);
-        self.outdated.retain(|id| needs_responses && engine.sources().any(|peer| peer.id == *id));
+        // A member without the document has no updates to await after its release, and may never send its vector.
+        let is_awaited = |peer: &Source<'_>| peer.has_document || dials.held_back.contains(&peer.id);
+        self.outdated
+            .retain(|id| needs_responses && engine.sources().any(|peer| peer.id == *id && is_awaited(&peer)));
         self.released = &self.outdated - &dials.held_back;
         self.requests.retain(|id, _| self.released.contains(id));
     }

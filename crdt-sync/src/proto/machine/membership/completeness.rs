@@ -32,6 +32,8 @@ pub(crate) struct Source<'a> {
     pub(crate) updates: Option<&'a CausalContext>,
     /// Whether its hello announced that it has the complete data of its cluster.
     pub(crate) is_complete: bool,
+    /// A `Host` has no unnamed document.
+    pub(crate) has_document: bool,
 }
 
 impl Machine {
@@ -87,6 +89,7 @@ impl Machine {
             name: &peer.name,
             updates: (!peer.vector_follows()).then(|| peer.updates.applied()),
             is_complete: !peer.capabilities.may_be_incomplete && !peer.capabilities.has_no_document,
+            has_document: !peer.capabilities.has_no_document,
         })
     }
 

@@ -3,6 +3,7 @@ use crdt_core::OrSet;
 use super::*;
 use crate::proto::config::Config;
 use crate::proto::document::Typed;
+use crate::proto::membership::roster::stored::ReadinessMark;
 use crate::proto::time::Now;
 
 type Node = Machine<Typed<OrSet<u8>>>;
@@ -238,4 +239,36 @@ fn a_peer_that_joins_itself_does_not_end_the_wait() {
         pod.sync_with(&mut peer);
         assert_eq!(pod.is_ready(), !is_joining);
     }
+}
+
+/// A host drops the first update that it gets, and answers no request for its vector after that.
+#[test]
+fn a_restored_node_waits_for_a_host_only_while_that_is_held_back() {
+    let config = Config { name: "1".into(), ..Config::new("join") };
+    let mut host = Machine::without_document(config, [1; 32], Now::default()).unwrap();
+    let node = node(0, 3, false);
+    let origin = StoreOrigin { is_empty: false, is_copy: true, mark: Some(ReadinessMark::Complete), ..NEW };
+    let mut pod = Pod { join: Join::new(node.erased(), origin), node, ..Pod::new() };
+    pod.dials.is_starting = false;
+    pod.node.erased_mut().connected(PeerId(1), "1", Now::default());
+    let host: &mut Machine = &mut host;
+    host.connected(PeerId(0), "0", Now::default());
+    let mut is_ready_with = |held_back: &[PeerId]| {
+        pod.dials.held_back = held_back.iter().copied().collect();
+        for _ in 0..10 {
+            let node = pod.node.erased_mut();
+            while let Some(frame) = node.poll_transmit(PeerId(1), 1 << 16, Now::default()) {
+                host.handle_frame(PeerId(0), &frame, Now::default()).unwrap();
+            }
+            while let Some(frame) = host.poll_transmit(PeerId(0), 1 << 16, Now::default()) {
+                node.handle_frame(PeerId(1), &frame, Now::default()).unwrap();
+            }
+            pod.is_ready();
+            pod.join.publish(pod.node.erased_mut());
+        }
+        pod.is_ready()
+    };
+
+    assert!(!is_ready_with(&[PeerId(1)]));
+    assert!(is_ready_with(&[]));
 }
