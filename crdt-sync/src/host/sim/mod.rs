@@ -4,14 +4,16 @@
 //! decision (I17). A *cluster host* also runs membership, expiry and placement. A *plain host* only exchanges
 //! documents.
 //!
-//! - `disk`: the disk of a host, and its commits
-//! - `host`: the documents of one host, and its commits
-//! - `link`: one link of a host
-//! - `context`: the view of a host that `host::proto` decides on
-//! - `effects`: memory and disk operations for the background tasks in `host::proto`
-//! - `duties`: the scheduling of these tasks
-//! - `cluster`: fault injection and operator actions for cluster hosts
-//! - `absence`: per-request checks for unreachable members
+//! | module | topic |
+//! |---|---|
+//! | `disk` | the disk of a host, and its commits |
+//! | `host` | the documents of one host, and its commits |
+//! | `link` | one link of a host |
+//! | `context` | the view of a host that `host::proto` decides on |
+//! | `effects` | memory and disk operations for the background tasks in `host::proto` |
+//! | `duties` | the scheduling of these tasks |
+//! | `cluster` | fault injection and operator actions for cluster hosts |
+//! | `absence` | per-request checks for unreachable members |
 
 mod absence;
 mod cluster;
