@@ -9,4 +9,3 @@ mod released;
 #[path = "../../examples/tasks.rs"]
 mod tasks;
 mod units;
-mod use_cases;
