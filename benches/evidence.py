@@ -1,7 +1,6 @@
 """Runs the comparisons with other programs on Linux, and prints each ratio beside the published one."""
 
 import argparse
-import datetime
 import json
 import math
 import os
@@ -13,6 +12,8 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 from xml.sax.saxutils import escape
+
+import result_files
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = [ROOT / "benches/RESULTS.md", *sorted((ROOT / "benches/results").glob("*.md"))]
@@ -64,6 +65,15 @@ PARTS = {
     "paper": Part([], "cargo run --release --locked -p crdt-models --bin transmission --", has_quick=False),
 }
 
+# The rows that a page shows, as a pattern for the end of their labels. The default is all rows.
+MAIN_ROWS = {
+    "engines": "replicated writes|to two peers|for a key|median|(single writes|transactions|keys): (bytes|time)",
+    "durable": "journal: (durable writes|CPU time of a write)",
+    "pages": "(time|memory) of the server|median delay of a key|on all sockets",
+    "yjs": "(time|memory) of the server",
+    "paper": "(GCounter|GMap 100%), (tree|mesh)",
+}
+
 
 @dataclass(frozen=True)
 class Row:
@@ -103,13 +113,13 @@ def number(value: float) -> str:
 
 
 def table(rows: list[Row], published: dict[str, str] | None) -> str:
-    """Returns Markdown. With `published`, two more columns have the aims and the last column of the page."""
+    """Returns Markdown. With `published`, two more columns have the aims and the published ratios."""
     rivals = list(rows[0].rivals)
     has_floor = any(row.floor is not None for row in rows)
     head = ["", "unit", "ours", *rivals]
     head += ["floor", "cost over the floor"] if has_floor else []
     head += ["advantage"] if rivals else []
-    head += ["aim", "on the page"] if published is not None else []
+    head += ["aim", "published"] if published is not None else []
     lines = [head, [":---", ":---", *["---:"] * (len(head) - 2)]]
     for row in rows:
         values = [("> " if name in row.lower_bounds else "") + number(row.rivals[name]) for name in rivals]
@@ -162,24 +172,33 @@ def page_of(name: str) -> Path:
 
 
 def published(name: str) -> dict[str, str]:
-    """Returns the last column of the table on the page, by row."""
-    lines = "".join(section(name).findall(page_of(name).read_text(encoding="utf-8"))).splitlines()
-    cells = [[cell.strip(" *") for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
-    return {row[0]: row[-1] for row in cells}
+    """Returns the last ratio of each row in the CSV file."""
+    return {row[0]: row[-1] for row in result_files.read(name)[1:]}
 
 
-def publish(name: str, rows: list[Row]) -> None:
-    version = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(encoding="utf-8"), re.M)[0]
-    models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
-    model = re.sub(r"\((R|TM)\)| Processor| CPU", "", models[0]) if models else "unknown processor"
-    machine = f"{os.cpu_count()} cores of an {model}"
-    today = datetime.datetime.now(datetime.UTC).date()
-    page = page_of(name)
-    text = f"\n{table(rows, None)}\nVersion {version}, {machine}, {today}.\n\n"
+def page_text(name: str, rows: list[Row], measured: str) -> str:
+    """Returns the text between the markers: the plot, the main rows, and a link to all rows."""
+    folder = page_of(name).parent
+    shown = [row for row in rows if re.search(f"({MAIN_ROWS.get(name, '')})$", row.row)] or rows
+    text = f"\n{table(shown, None)}\n{measured}."
+    if len(shown) < len(rows):
+        text += f" [All {len(rows)} rows]({os.path.relpath(result_files.FOLDER / f'{name}.csv', folder)})."
     if rows[0].rivals:
-        image = ROOT / f"docs/images/{name}.svg"
-        image.write_text(plot(rows), encoding="utf-8")
-        text = f"\n![The column advantage as bars]({os.path.relpath(image, page.parent)})\n{text}"
+        text = f"\n![The column advantage as bars]({os.path.relpath(image_of(name), folder)})\n{text}"
+    return f"{text}\n\n"
+
+
+def image_of(name: str) -> Path:
+    return ROOT / f"docs/images/{name}.svg"
+
+
+def publish(name: str, rows: list[Row], measured: str) -> None:
+    page = page_of(name)
+    [(_, cells)] = result_files.tables(table(rows, None))
+    result_files.write(name, cells, measured)
+    if rows[0].rivals:
+        image_of(name).write_text(plot(rows), encoding="utf-8")
+    text = page_text(name, rows, measured)
     page.write_text(section(name).sub(lambda _: text, page.read_text(encoding="utf-8")), encoding="utf-8")
 
 
@@ -227,7 +246,7 @@ def main() -> None:
     parser.add_argument("--host", type=Path, metavar="PROGRAM", help="measure this crdt-host instead of building one")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="smaller and shorter runs, with other ratios")
-    mode.add_argument("--write", action="store_true", help="replace the tables and plots of the pages")
+    mode.add_argument("--write", action="store_true", help="replace the CSV files, tables and plots")
     options = parser.parse_args()
     names: list[str] = options.parts or list(PARTS)
     for name in names:
@@ -243,7 +262,7 @@ def main() -> None:
         rows = measure(PARTS[name], options.quick, options.host)
         print(f"\n## {name}\n\n{table(rows, published(name))}", flush=True)
         if options.write:
-            publish(name, rows)
+            publish(name, rows, result_files.provenance())
 
 
 if __name__ == "__main__":
