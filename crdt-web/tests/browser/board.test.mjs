@@ -6,8 +6,10 @@ import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
+import { open } from "crdt-web";
 import puppeteer from "puppeteer-core";
 import { build, createServer } from "vite";
+import WebSocket from "ws";
 import { reservePort, startHost, until } from "../host.mjs";
 import { bundle, inputMethod, openPage, startChromium } from "./bundled.mjs";
 
@@ -33,6 +35,44 @@ const titles = (page, column) =>
     return cards.map((card) => card.querySelector("input").value).join();
   }, column);
 const reset = () => host.ask("PUT", "board", { cards: [], note: "" });
+/** Waits until each page shows these titles in the three columns. */
+const show = (pages, ...expected) =>
+  until(async () => {
+    const shown = pages.flatMap((page) => ["To do", "Doing", "Done"].map((column) => titles(page, column)));
+    return (await Promise.all(shown)).join("|") === pages.flatMap(() => expected).join("|");
+  });
+const isOnline = async (page) => (await page.textContent("output")).startsWith("online");
+
+/** Replaces the board with a new document, which has no earlier conflicts. */
+async function begin(toDo, text = "") {
+  await host.ask("DELETE", "board");
+  const cards = toDo.map((title) => ({ title, column: "To do" }));
+  assert.ok((await host.ask("PUT", "board", { cards, note: text })).ok);
+}
+
+/** Returns a user with a browser whose network the test can cut and restore. `visit` opens a tab. */
+async function traveller(t, name) {
+  const context = await browser.newContext();
+  const sockets = [];
+  let isCut = false;
+  await context.routeWebSocket(/./, (socket) => (isCut ? socket.close() : sockets.push(socket, socket.connectToServer())));
+  return {
+    async visit() {
+      const page = await openPage(t, context, `${host.http}/?name=${name}`);
+      await page.waitForSelector(".cm-content");
+      return page;
+    },
+    async cut() {
+      isCut = true;
+      await Promise.all(sockets.splice(0).map((socket) => socket.close()));
+      await Promise.all(context.pages().map((page) => until(async () => !(await isOnline(page)))));
+    },
+    async restore() {
+      isCut = false;
+      await Promise.all(context.pages().map((page) => page.evaluate(() => dispatchEvent(new Event("online")))));
+    },
+  };
+}
 
 test("the example has under 100 lines, and its types are right", async () => {
   const files = ["index.html", "src/main.tsx", "src/style.css"];
@@ -123,6 +163,137 @@ test("a field keeps its focus, caret and composition while another user moves it
   await move("Doing");
   await ime.commit("豆");
   await until(async () => (await titles(ann, "Doing")) === "Plant red 豆!");
+});
+
+test("offline edits of several tabs survive closed tabs and arrive later", async (t) => {
+  await begin(["Dig"]);
+  const ann = await traveller(t, "Ann");
+  // The example does not show when its copy is stored. A page that is left stores it.
+  const leave = async (tab) => {
+    await tab.goto("about:blank");
+    await tab.close();
+  };
+  const earlier = await ann.visit();
+  await show([earlier], "Dig", "", "");
+  await leave(earlier);
+
+  // Both tabs start without a server, and both have the local copy.
+  await ann.cut();
+  const tabs = [await ann.visit(), await ann.visit()];
+  await show(tabs, "Dig", "", "");
+  for (const [tab, column, title] of [[tabs[0], "Doing", "Sow"], [tabs[1], "Done", "Plan"]]) {
+    await tab.getByText(`Add a card to “${column}”`).click();
+    await tab.locator("article", { has: tab.locator("option:checked", { hasText: column }) }).getByLabel("Title").fill(title);
+    await leave(tab);
+  }
+  const both = await ann.visit();
+  await show([both], "Dig", "Sow", "Plan");
+  await leave(both);
+  assert.equal((await host.read("board")).cards.length, 1);
+
+  await ann.restore();
+  const [online, bob] = [await ann.visit(), await user(t, "Bob")];
+  await show([bob], "Dig", "Sow", "Plan");
+  await bob.getByText("Remove").first().click();
+  await show([online], "", "Sow", "Plan");
+});
+
+test("a caret keeps its place for others, leaves with an offline user, and returns", async (t) => {
+  await begin([], "The party starts");
+  const network = await traveller(t, "Ann");
+  const [ann, bob] = [await network.visit(), await user(t, "Bob")];
+  /** Returns the text of the line before the caret of the other user, or `null` without a caret. */
+  const beforeCaret = (page) =>
+    page.evaluate(() => {
+      const box = document.querySelector(".cm-remoteCaret")?.getBoundingClientRect();
+      const place = box && document.caretPositionFromPoint(box.x + 1, box.y + box.height / 2);
+      return place?.offsetNode.textContent.slice(0, place.offset) ?? null;
+    });
+  const sees = (page, expected) => until(async () => (await beforeCaret(page)) === expected);
+  await ann.press(".cm-content", "Control+Home");
+  await ann.keyboard.type("Hi! ");
+  await sees(bob, "Hi! ");
+  await bob.press(".cm-content", "Control+Home");
+  await bob.keyboard.insertText("🎈 ");
+  await sees(bob, "🎈 Hi! ");
+  await sees(ann, "🎈 ");
+
+  await network.cut();
+  await sees(bob, null);
+  await sees(ann, null);
+  await bob.keyboard.type("Oh. ");
+  await network.restore();
+  await sees(bob, "🎈 Oh. Hi! ");
+  await sees(ann, "🎈 Oh. ");
+});
+
+test("undo and redo take only the changes of their own user, in the note and the cards", async (t) => {
+  await begin(["Dig", "Sow"], "Party");
+  const [ann, bob] = [await user(t, "Ann"), await user(t, "Bob")];
+  const read = (expected) => until(async () => (await note(ann)) === expected && (await note(bob)) === expected);
+  await ann.press(".cm-content", "Control+Home");
+  assert.ok(await ann.getByText("Undo").isDisabled());
+  await ann.keyboard.insertText("Hi! ");
+  await read("Hi! Party");
+  await bob.press(".cm-content", "Control+End");
+  await bob.keyboard.insertText(" Bye");
+  await read("Hi! Party Bye");
+  assert.ok(await ann.getByText("Redo").isDisabled());
+  await ann.keyboard.press("Control+z");
+  await read("Party Bye");
+  await ann.getByText("Redo").click();
+  await read("Hi! Party Bye");
+
+  await ann.getByText("Remove").first().click();
+  await show([ann, bob], "Sow", "", "");
+  await bob.getByLabel("Column").selectOption("Done");
+  await show([ann, bob], "", "", "Sow");
+  // The note and the cards share one history.
+  await ann.press(".cm-content", "Control+z");
+  await show([ann, bob], "Dig", "", "Sow");
+  await read("Hi! Party Bye");
+});
+
+test("a card that one user removes and another one moves is gone, and lost moves are conflicts", async (t) => {
+  await begin(["Dig", "Sow"]);
+  const network = await traveller(t, "Ann");
+  const [ann, bob] = [await network.visit(), await user(t, "Bob")];
+  await show([ann, bob], "Dig,Sow", "", "");
+  await network.cut();
+  await bob.getByLabel("Column").first().selectOption("Doing");
+  await bob.getByLabel("Column").last().selectOption("Doing");
+  await until(async () => (await host.read("board")).cards.every(({ column }) => column === "Doing"));
+  await ann.getByText("Remove").first().click();
+  await ann.getByLabel("Column").selectOption("Done");
+  await network.restore();
+  await show([ann, bob], "", "", "Sow");
+
+  // The example does not show conflicts.
+  const board = await open(host.url("board"), { WebSocket });
+  t.after(() => board.close());
+  assert.deepEqual(board.conflicts("/cards").toSorted((one, other) => one.reason.localeCompare(other.reason)), [
+    { at: "/cards/0/column", value: "Doing", reason: "overwritten" },
+    { at: "/cards/-", value: { column: "Doing" }, reason: "removed" },
+  ]);
+  assert.deepEqual(board.conflicts("/note"), []);
+});
+
+test("the example works with the Content Security Policy that the guide asks for", async (t) => {
+  await begin(["Dig"]);
+  // CodeMirror needs the inline styles. Chromium logs each violation, which fails the test.
+  const policy = `default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; connect-src 'self'; img-src data:;
+    style-src 'self' 'unsafe-inline'`;
+  const html = readFileSync(join(host.site, "index.html"), "utf8");
+  const tag = `<meta http-equiv="Content-Security-Policy" content="${policy}" />`;
+  writeFileSync(join(host.site, "strict.html"), html.replace("<!doctype html>", `$&${tag}`));
+  const page = await openPage(t, await browser.newContext(), `${host.http}/strict.html`);
+  await page.getByLabel("Title").fill("Sow");
+  await page.locator(".cm-content").pressSequentially("Hi");
+  await until(async () => {
+    const { cards, note } = await host.read("board");
+    return cards[0].title === "Sow" && note === "Hi";
+  });
+  assert.equal(await page.locator("head > meta[http-equiv]").count(), 1);
 });
 
 test("Firefox shares a board with Chromium, and its fields keep their scroll position", async (t) => {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the npm package, its example and the page of `gossip-demo --web`: `bash crdt-web/tests/browser/run.sh [FILE]...`.
+# Tests the npm package and its example: `bash crdt-web/tests/browser/run.sh [FILE]...`.
 #
 # A file is named from `crdt-web/tests`, such as `browser/react.test.mjs`. `node` and `browser` name all tests of a folder, and
 # are the default. Arguments that start with `--` go to Node.js, such as `--test-name-pattern=undo`.
@@ -7,15 +7,15 @@
 # It installs missing tools. Exit status 77 means that this machine cannot install one of them. The last line of the
 # error output names it.
 #
-#   SCREENSHOTS=FOLDER    keep pictures of the page
+#   SCREENSHOTS=FOLDER    keep a picture of the example
 #   CHROMIUM=PATH         the browser, if it is not on the PATH
 #   FIREFOX=PATH          the second browser, if it is not on the PATH
 #   BUILD=no              use the WebAssembly module that is in `crdt-web/npm/wasm`
 #   WORK=FOLDER           the full path of a folder that keeps the installed packages for the next run
-#   PROGRAMS=FOLDER       the full path of a folder with `gossip-demo-web` and `crdt-host`, if they are built already
+#   PROGRAMS=FOLDER       the full path of a folder with `crdt-host`, if it is built already
 #
 # The tests run in a copy of `crdt-web/tests`. They get CHROMIUM, FIREFOX, CRDT_HOST (the program), CRDT_WEB (the installed
-# package), DEMO (the address of the demo page) and REPOSITORY.
+# package) and REPOSITORY.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -44,14 +44,7 @@ browser() {
 }
 
 scratch="$(mktemp -d)"
-demo=''
-finish() {
-    if [[ -n "$demo" ]]; then
-        kill "$demo" 2>/dev/null || true
-    fi
-    rm -rf "$scratch"
-}
-trap finish EXIT
+trap 'rm -rf "$scratch"' EXIT
 
 options=()
 files=()
@@ -92,17 +85,10 @@ cp -r crdt-web/tests/. "$work"
 (cd "$work" && npm install --no-audit --no-fund --prefer-offline --loglevel=error --install-links "$OLDPWD/crdt-web/npm")
 
 if [[ -z "${PROGRAMS:-}" ]]; then
-    cargo build --locked --quiet -p crdt-examples-servers -p crdt-host --bin gossip-demo-web --bin crdt-host
+    cargo build --locked --quiet -p crdt-host --bin crdt-host
     PROGRAMS="$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')/debug"
 fi
-"$PROGRAMS/gossip-demo-web" --listen 127.0.0.1:0 --package "$work/node_modules/crdt-web" >"$scratch/demo" &
-demo=$!
-for _ in {1..100}; do
-    page="$(grep -so 'http://[^ ]*' "$scratch/demo")" && break
-    kill -0 "$demo" 2>/dev/null || break
-    sleep 0.1
-done
-export CHROMIUM FIREFOX CRDT_HOST="$PROGRAMS/crdt-host" CRDT_WEB="$work/node_modules/crdt-web" DEMO="$page" REPOSITORY="$PWD"
+export CHROMIUM FIREFOX CRDT_HOST="$PROGRAMS/crdt-host" CRDT_WEB="$work/node_modules/crdt-web" REPOSITORY="$PWD"
 
 cd "$work"
 timeout 1500 node --test --test-concurrency=1 --test-reporter=spec "${options[@]}" "${files[@]}"

@@ -1,16 +1,13 @@
-// Real pages in Chromium, and a client in Node.js, against the nodes of `gossip-demo --web`.
+// Real pages in Chromium, and a client in Node.js, against `crdt-host`: first visits, deletions, errors and a crowd.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
 import WebSocket from "ws";
-import { open } from "crdt-web";
-import { startHost } from "../host.mjs";
+import { open, text } from "crdt-web";
+import { startHost, until } from "../host.mjs";
 import { crowd } from "./crowd.mjs";
 
-const page = new URL(process.env.DEMO);
-const token = page.hash.slice(1);
-const region = (name) => new URL(`/regions/${name}`, page.href.replace("http", "ws")).href;
 const LIMIT = 15_000;
 
 let browser;
@@ -22,70 +19,24 @@ before(async () => {
 });
 after(() => browser?.close());
 
-/** Waits until a condition holds. */
-async function until(what, condition) {
-  const end = Date.now() + LIMIT;
-  while (!(await condition())) {
-    assert.ok(Date.now() < end, `in vain: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}
-
-/** Opens a tab with the package, and a document in it. The tab keeps it as `board`. */
-async function openTab(context, { isOffline = false, url = region("london") } = {}) {
+/** Opens the page of a host in a tab, and a document in it. The tab keeps it as `board`. */
+async function openTab(context, { url, isOffline = false }) {
   const tab = await context.newPage();
   if (isOffline) {
     await tab.routeWebSocket(/./, (socket) => socket.close());
   }
-  await tab.goto(new URL("/style.css", page).href);
-  await tab.evaluate(
-    async ([url, token]) => {
-      const { open } = await import("/crdt-web/index.js");
-      window.board = await open(url, { token });
-    },
-    [url, token],
-  );
+  await tab.goto(`http://${new URL(url).host}`);
+  await tab.evaluate(async (url) => {
+    const { open } = await import("/crdt-web/index.js");
+    window.board = await open(url);
+  }, url);
   return tab;
 }
 
 const stored = (tab) => tab.waitForFunction(() => board.status.stored, null, { timeout: LIMIT });
 
-test("offline edits of several tabs survive closed tabs and arrive later", async () => {
-  const context = await browser.newContext();
-  let first = await openTab(context);
-  await first.evaluate(() => board.set("/offline", { online: true }));
-  await first.waitForFunction(() => board.status.unsent === 0, null, { timeout: LIMIT });
-  await stored(first);
-  await first.close();
-
-  // Both tabs start without a server, and both have the local copy.
-  first = await openTab(context, { isOffline: true });
-  const second = await openTab(context, { isOffline: true });
-  for (const [tab, name] of [[first, "first"], [second, "second"]]) {
-    assert.deepEqual(await tab.evaluate(() => board.get("/offline/online")), true);
-    await tab.evaluate((name) => board.set(`/offline/${name}`, name), name);
-    await stored(tab);
-    await tab.close();
-  }
-
-  const both = await openTab(context, { isOffline: true });
-  const merged = { first: "first", online: true, second: "second" };
-  assert.deepEqual(await both.evaluate(() => board.get("/offline")), merged);
-  await stored(both);
-  await both.close();
-
-  const online = await openTab(context);
-  const other = await open(region("tokyo"), { token, WebSocket });
-  await until("another region has all edits", () => Object.keys(other.get("/offline") ?? {}).length === 3);
-  assert.deepEqual(other.get("/offline"), merged);
-  other.remove("/offline");
-  await online.waitForFunction(() => board.get("/offline") === undefined, null, { timeout: LIMIT });
-  await other.close();
-  await context.close();
-});
-
 test("two first visitors get one board, and a removed task stays removed", async (t) => {
-  const { address } = await startHost(t, { args: ["--origin", page.origin] });
+  const { address } = await startHost(t);
   const url = `ws://${address}/replicas/board`;
   const initial = { tasks: [{ id: 1, title: "milk" }], note: "Welcome.", views: 10 };
   const probe = await open(url, { WebSocket });
@@ -101,7 +52,7 @@ test("two first visitors get one board, and a removed task stays removed", async
     board.add("/views", 1);
     board.splice("/note", 8, 0, "!");
   }
-  await until("both have all edits", () => [ann, bob].every(({ value }) => value.note.endsWith("!!")));
+  await until(() => [ann, bob].every(({ value }) => value.note.endsWith("!!")));
   assert.deepEqual(ann.value, { tasks: [], note: "Welcome.!!", views: 12 });
   assert.deepEqual(ann.conflicts(), [{ at: "/tasks/-", value: { done: true }, reason: "removed" }]);
 
@@ -114,11 +65,11 @@ test("two first visitors get one board, and a removed task stays removed", async
 });
 
 test("no tab brings a deleted document back, or mixes it into the next one", async (t) => {
-  const { address } = await startHost(t, { args: ["--origin", page.origin] });
+  const { address } = await startHost(t);
   const [url, headers] = [`ws://${address}/replicas/cart`, { "content-type": "application/json" }];
   const ask = async (method, body) => (await fetch(`http://${address}/documents/cart`, { method, headers, body })).json();
   const isDeleted = (tab) => tab.waitForFunction(() => board.status.state === "deleted", null, { timeout: LIMIT });
-  const [here, away] = await Promise.all([0, 1].map(() => browser.newContext({ bypassCSP: true })));
+  const [here, away] = await Promise.all([0, 1].map(() => browser.newContext()));
 
   await ask("PUT", '{"old": 1}');
   const online = await openTab(here, { url });
@@ -149,15 +100,15 @@ test("no tab brings a deleted document back, or mixes it into the next one", asy
   await Promise.all([here.close(), away.close()]);
 });
 
-test("a refused token is an error with a reason", async () => {
-  const opened = open(region("tokyo"), { token: "wrong", WebSocket });
-  await assert.rejects(opened, /open the address that gossip-demo has printed/);
-  const unknown = open(region("paris"), { token, WebSocket });
-  await assert.rejects(unknown, /there is no such region/);
+test("a refused token is an error with a reason", async (t) => {
+  const host = await startHost(t, { users: { ann: "*=write" } });
+  await assert.rejects(open(host.url("board"), { token: "wrong", WebSocket }), { code: 4401, message: /the token is not valid/ });
 });
 
-test("a change with an error changes nothing", async () => {
-  const board = await open(region("tokyo"), { token, WebSocket });
+test("a change with an error changes nothing", async (t) => {
+  const host = await startHost(t);
+  const board = await open(host.url("board"), { WebSocket, initial: { note: text("Welcome.") } });
+  t.after(() => board.close());
   const before = board.value;
   const edit = () =>
     board.change(() => {

@@ -10,7 +10,7 @@ import { open } from "crdt-web";
 import WebSocket from "ws";
 import { startHost, until } from "../host.mjs";
 
-test("presence reaches other hosts, also around a cut link, and ends with its page or its host", async (t) => {
+test("presence reaches other hosts, also around a cut link, and ends with its page, its host or its last link", async (t) => {
   const certs = mkdtempSync(join(tmpdir(), "crdt-web-"));
   t.after(() => rmSync(certs, { recursive: true }));
   const names = ["oslo", "lima", "pune"];
@@ -28,6 +28,13 @@ test("presence reaches other hosts, also around a cut link, and ends with its pa
   pages.forEach((page, index) => page.presence.set(names[index]));
   await until(() => pages.map(seen).join(" ") === "lima,pune oslo,pune lima,oslo");
   assert.deepEqual(await (await fetch(`${hosts[1].http}/documents`)).json(), []);
+
+  assert.ok((await fetch(`${hosts[0].http}/admin/cut/lima`, { method: "POST" })).ok);
+  await until(() => pages.map(seen).join(" ") === " pune lima");
+  assert.ok((await fetch(`${hosts[0].http}/admin/heal`, { method: "POST" })).ok);
+  assert.ok((await fetch(`${hosts[0].http}/admin/cut/pune`, { method: "POST" })).ok);
+  await until(() => pages.map(seen).join(" ") === "lima,pune oslo,pune lima,oslo");
+
   await pages[1].close();
   await until(() => seen(pages[0]) === "pune" && seen(pages[2]) === "oslo");
   await hosts[2].stop("SIGKILL");

@@ -94,6 +94,17 @@ test("an ignored origin makes no step, divides none, and keeps the redo", async 
   assert.throws(() => doc.undoManager({ ignoreOrigins: "bot" }), /must be an array/);
 });
 
+test("an undo takes back only the own change of a counter", async () => {
+  const ann = await create({ stock: counter(20) });
+  const [bob, history] = [await load(ann.save()), ann.undoManager()];
+  ann.add("/stock", -1);
+  bob.add("/stock", -2);
+  ann.import(bob.save());
+  assert.deepEqual([ann.value, ...undoAll(ann, history)], [{ stock: 17 }, { stock: 18 }]);
+  bob.import(ann.save());
+  assert.deepEqual(bob.value, { stock: 18 });
+});
+
 for (const path of ["/cards/0", "/cards/1", "/cards", "/byId/a", "/byId/a/title", "/byId/a/votes", "/cards/1/tags/1"]) {
   test(`two undos of the removal of ${path} restore it once`, async () => {
     const card = (title) => ({ title: text(title), votes: counter(2), done: false, tags: ["x"] });
