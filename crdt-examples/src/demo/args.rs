@@ -20,7 +20,7 @@ usage: gossip-demo [--quick | --updates N]
 
   --updates N   updates on each side while sao-paulo is partitioned, 100 to 100000 [3000]
   --quick       the same as --updates 300
-  --web         open the regions in a browser: type, drag cards, cut and heal links
+  --web         show the five basic types in a browser, on three nodes that you can partition
   --listen ADDRESS  the HTTP address for --web [127.0.0.1:8080]
   -h, --help    this text
   -V, --version the version

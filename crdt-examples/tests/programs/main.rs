@@ -9,3 +9,4 @@ mod released;
 #[path = "../../examples/tasks.rs"]
 mod tasks;
 mod units;
+mod web;
