@@ -23,8 +23,13 @@ async fn the_exporter_of_the_guide_serves_the_metrics_of_a_node() -> Result<(), 
     let call =
         GUIDE.lines().find(|line| line.contains("PrometheusBuilder")).expect("the guide has the recipe");
     assert!(include_str!("metrics.rs").contains(call), "this test runs the call of the guide");
-    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    metrics_exporter_prometheus::PrometheusBuilder::new().with_http_listener(address).install()?;
+    let install = || -> Result<_, Box<dyn Error>> {
+        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        metrics_exporter_prometheus::PrometheusBuilder::new().with_http_listener(address).install()?;
+        Ok(address)
+    };
+    // Another process can take the port between its release and the exporter's bind.
+    let address = install().or_else(|_| install()).or_else(|_| install())?;
 
     let identity = Identity::from_secret("shop", "scraped", &Identity::new_secret())?;
     let node = Node::<GCounter>::builder().listen("127.0.0.1:0".parse()?).identity(identity).start().await?;
