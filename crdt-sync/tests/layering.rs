@@ -141,8 +141,8 @@ fn the_crate_root_defines_no_items() {
 #[test]
 fn every_failure_mode_cites_existing_tests() {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let table = std::fs::read_to_string(crate_dir.join("tests/FAILURES.md")).expect("the table is there");
-    let rows = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    let list = std::fs::read_to_string(crate_dir.join("tests/FAILURES.md")).expect("the list is there");
+    let rows = list.lines().filter_map(|line| line.split_once(". "));
     let rows: Vec<(u32, &str)> = rows.filter_map(|(number, row)| Some((number.parse().ok()?, row))).collect();
     assert!(rows.len() >= 33 && rows.is_sorted(), "rows stay, and are in order");
     for (number, row) in rows {

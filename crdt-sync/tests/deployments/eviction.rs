@@ -24,6 +24,7 @@ fn leave_tombstone(node: &Node<App>) {
     node.update(|app| app.settings.remove(&0)).unwrap();
 }
 
+/// Evicted members can rejoin.
 #[test]
 fn two_crashes_among_three_pods_block_garbage_collection_only_for_the_timeout() {
     simulate(1, async |network| {

@@ -22,6 +22,7 @@ async fn hits_when_ready(node: &Node<App>) -> u128 {
     node.read(|app| app.hits.value()).unwrap()
 }
 
+/// A node waits five seconds for DNS.
 #[test]
 fn a_pod_waits_through_a_dns_outage_of_four_seconds() {
     for seed in 0..20 {

@@ -81,6 +81,7 @@ async fn open_evicted_and_volatile_documents_are_deleted_on_all_hosts() {
     }
 }
 
+/// After the delayed deletion, the next document gets no old content.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_is_persisted_after_the_disk_recovers() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());
@@ -133,6 +134,7 @@ async fn an_expired_tombstone_is_purged_only_after_all_members_have_it() {
         .await;
 }
 
+/// The peers report why they reject the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_older_than_a_purged_tombstone_is_rejected() {
     let (ca, disk) = (Ca::generate("test").unwrap(), FaultyStore::default());

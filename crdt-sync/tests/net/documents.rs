@@ -220,6 +220,7 @@ async fn a_server_keeps_documents_without_their_type_for_devices_that_never_meet
     assert_eq!(card_count(&again.open::<Board>("a").await.unwrap()), 2);
 }
 
+/// A peer without access learns nothing about the document. A forbidden write fails at its writer.
 #[tokio::test(start_paused = true)]
 async fn a_peer_reads_and_writes_only_permitted_documents() {
     pace();

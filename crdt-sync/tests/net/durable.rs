@@ -57,6 +57,7 @@ async fn next_health(told: &mut Subscription<Set>) -> Health {
     tokio::time::timeout(LIMIT, next).await.expect("nobody is told")
 }
 
+/// Reads, writes and gossip continue within the memory budget.
 #[tokio::test(start_paused = true)]
 async fn a_store_failure_is_reported_and_replication_continues() {
     pace();

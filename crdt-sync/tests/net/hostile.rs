@@ -236,6 +236,7 @@ async fn a_flooding_peer_is_throttled_and_then_temporarily_banned() {
     assert_unharmed(&a, &b).await;
 }
 
+/// Such a peer costs a flow-control window and a position in the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn buffering_is_bounded_for_a_peer_that_never_reads() {
     let (ca, a, b) = two_members().await;

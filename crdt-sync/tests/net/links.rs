@@ -129,6 +129,7 @@ async fn a_restarted_node_recovers_its_earlier_writes_from_a_peer() {
     assert_eq!(a.fingerprint(), b.fingerprint());
 }
 
+/// All affected nodes report the duplicate name, and its writes have separate ids.
 #[tokio::test(start_paused = true)]
 async fn a_duplicate_name_is_rejected_while_the_first_node_is_alive() {
     pace();

@@ -138,6 +138,8 @@ async fn peers_that_have_swapped_their_addresses_are_both_found() {
 
 /// The configured address of a peer leads to the node itself for a while. This happens if hosts have swapped
 /// addresses, or if a name was looked up too early.
+///
+/// The node resolves the name again.
 #[tokio::test(start_paused = true)]
 async fn an_address_that_led_back_to_the_node_itself_is_dialled_again() {
     pace();
@@ -152,6 +154,8 @@ async fn an_address_that_led_back_to_the_node_itself_is_dialled_again() {
 }
 
 /// Packets from `b` to `a` are lost, but packets from `a` to `b` arrive. `c` is linked to both.
+///
+/// The one-way connection stays closed while the fault lasts.
 #[tokio::test(start_paused = true)]
 async fn a_one_way_partition_closes_the_link_and_a_third_node_relays_updates() {
     pace();

@@ -261,6 +261,7 @@ fn write_error(node: &Node<Set>) -> NodeError {
     node.update(|set| set.clear()).unwrap_err()
 }
 
+/// An extreme setting means "no limit", or is rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeout_of_duration_max_means_no_timeout() {
     let ca = Ca::generate("test").unwrap();

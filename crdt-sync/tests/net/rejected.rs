@@ -106,6 +106,7 @@ async fn a_node_with_an_expired_or_future_certificate_starts_isolated_and_report
     assert!(matches!(refused, Err(StartError::Identity { .. })));
 }
 
+/// No payload of the other cluster is read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_cluster_of_the_same_authority_is_rejected() {
     assert_rejected(foreign_cluster_identity).await;
@@ -127,6 +128,7 @@ async fn rejection_alert(a: &Node<Set>, tls: rustls::ClientConfig) -> Option<u64
     alert(&refused)
 }
 
+/// No data is sent.
 #[tokio::test(start_paused = true)]
 async fn an_invalid_client_certificate_is_rejected_with_the_matching_alert() {
     pace();

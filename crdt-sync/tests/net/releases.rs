@@ -45,6 +45,7 @@ fn blockers(node: &Node<Shop>) -> Vec<Blocker> {
     node.status().unwrap().engine.blockers
 }
 
+/// The error names the field, before any data is sent.
 #[tokio::test]
 async fn a_peer_with_a_moved_field_is_rejected_unless_the_type_check_is_off() {
     let ca = Ca::generate("test").unwrap();

@@ -101,6 +101,8 @@ fn reasons(node: &Node<Set>) -> Vec<&'static str> {
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
+/// The node serves reads and writes, and reports since when it has been isolated. The status shows each peer's growing
+/// lag.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_peers_stays_ready_and_reports_isolation() {
     let nodes = cluster(&["a", "b"]).await;
@@ -140,6 +142,7 @@ async fn a_new_node_is_not_ready_while_its_listed_peer_is_silent() {
     assert_eq!(reasons(&first), Vec::<&str>::new(), "it has nobody to wait for");
 }
 
+/// The node warns 30 days before expiry, and serves its local data afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificate_expiry_is_reported_weeks_ahead_and_afterwards() {
     let ca = Ca::generate("test").unwrap();

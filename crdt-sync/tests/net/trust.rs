@@ -98,6 +98,7 @@ async fn a_peer_revoked_during_the_preface_is_rejected() {
     assert_eq!(a.status().unwrap().engine.counters.frames_in, 0);
 }
 
+/// A new certificate closes no connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_authority_of_a_running_cluster_is_replaced_in_three_rounds() {
     let (old, new) = (Ca::generate("test").unwrap(), Ca::generate("test").unwrap());

@@ -138,6 +138,8 @@ fn an_element_reinserted_during_a_transfer_survives_the_donor() {
 
 /// With two donors, only the vector that one donor had at the start of one state transfer can be marked as
 /// applied.
+///
+/// The interruption deletes nothing, and no part of the transfer is visible (I14).
 #[test]
 fn an_interrupted_transfer_restarts_with_another_donor_and_applies_only_its_vector() {
     let mut lab = SetLab::new(&["p", "q", "receiver"], &short_log());

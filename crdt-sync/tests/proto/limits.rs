@@ -166,6 +166,7 @@ fn a_node_opens_its_store_with_any_number_of_replica_ids() {
     }
 }
 
+/// The warning comes before any rejection.
 #[test]
 fn a_nearly_exhausted_limit_is_reported_once() {
     let mut few = config();

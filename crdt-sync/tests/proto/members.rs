@@ -114,6 +114,7 @@ fn a_false_alarm_is_an_event_and_ends_as_soon_as_the_member_reads_it() {
     assert_eq!(states.collect::<Vec<_>>(), [MemberState::Missed, MemberState::Here]);
 }
 
+/// Such a node reports no other member.
 #[test]
 fn a_node_that_loses_most_of_its_links_at_once_suspects_itself() {
     let names = ["a", "b", "c", "d", "e"];

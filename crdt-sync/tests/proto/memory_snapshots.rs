@@ -33,6 +33,7 @@ fn reports(lab: &mut SetLab, name: &str) -> (Vec<ReplicaId>, u64) {
     (ids.collect(), lab.engine(name).status().counters.diverged)
 }
 
+/// The node logs an error and takes a new id, unless it has already written as much as it had lost.
 #[test]
 fn a_reverted_node_reports_its_reused_id_once_and_an_empty_restart_ends_the_divergence() {
     for config in [config(), short_log()] {

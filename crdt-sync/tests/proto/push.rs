@@ -527,6 +527,7 @@ fn a_delta_is_readable_while_it_is_in_the_log() {
     assert_eq!(lab.engine("a").delta_of(first), None, "the log has forgotten it");
 }
 
+/// No peer keeps anything for a node whose outage outlasts the log.
 #[test]
 fn the_log_stays_within_its_size_limit() {
     let mut lab = SetLab::new(&["a"], &short_log());

@@ -88,6 +88,7 @@ fn an_unknown_value_passes_through_an_old_node_by_a_state_transfer() {
     an_old_node_forwards_unreadable_values(&short_log(), 60);
 }
 
+/// One event per second names an unreadable value.
 #[test]
 fn many_unknown_values_give_one_event() {
     let (mut new, mut old) = (engine::<NewOrders>(1, &config()), engine::<OldOrders>(2, &config()));

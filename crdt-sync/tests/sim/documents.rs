@@ -54,6 +54,7 @@ fn play(seed: u64) -> (u64, usize) {
     (hosts.traffic().0, evicted_steps)
 }
 
+/// A write that races with the opening or closing of a substream arrives without a later write.
 #[test]
 fn every_write_reaches_all_hosts_that_have_its_document() {
     let mut evicted_steps = 0;
@@ -63,6 +64,7 @@ fn every_write_reaches_all_hosts_that_have_its_document() {
     assert!(evicted_steps > 300, "documents rested at {evicted_steps} moments");
 }
 
+/// An evicted document sends nothing.
 #[test]
 fn a_device_holds_only_its_documents_and_writes_under_one_id() {
     let mut hosts = Hosts::<OrSet<u32>>::new(3, &[2], 1).unwrap();

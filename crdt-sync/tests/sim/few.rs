@@ -77,6 +77,8 @@ fn nodes_that_know_one_seed_keep_few_links_and_get_everything() {
 }
 
 /// A node and all its neighbours crash at once, so no survivor had a link to it.
+///
+/// No running node is reported as unreachable.
 #[test]
 fn neighbours_that_crash_together_are_detected_and_isolate_no_node() {
     let mut cluster = cluster::<OrSet<u64>>(NODES, 2);
@@ -95,6 +97,7 @@ fn neighbours_that_crash_together_are_detected_and_isolate_no_node() {
     cluster.converge(SECOND).expect("they are back");
 }
 
+/// With few connections, each side of the partition continues, even a single node.
 #[test]
 fn the_cluster_reconnects_after_a_long_partition() {
     for part in [1, NODES / 2] {

@@ -255,6 +255,7 @@ fn a_scale_in_to_half_or_less_retires_nobody_although_nodes_start_later() {
     }
 }
 
+/// A member that has shut down gracefully counts until it is replaced.
 #[test]
 fn restarts_behind_a_partition_give_the_smaller_side_no_majority() {
     for seed in 0..size(20, 400) {

@@ -153,6 +153,8 @@ impl History {
     }
 }
 
+/// The node is ready only with the data of a complete member, a response from all listed peers, or the retirement of
+/// its donor.
 #[test]
 fn a_joining_node_is_ready_only_with_the_data_of_its_cluster_and_becomes_ready() {
     let run = |seed| History::new(seed).run().err().map(|error| format!("seed {seed}: {error}"));

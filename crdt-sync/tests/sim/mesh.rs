@@ -108,6 +108,7 @@ fn the_writes_of_a_member_with_one_link_soon_reach_a_large_mesh() {
     }
 }
 
+/// In a large mesh, the others forward the write within a second.
 #[test]
 fn a_write_reaches_all_if_its_writer_crashes_after_the_first_delivery() {
     for seed in 0..10 {

@@ -145,6 +145,7 @@ fn hostile_histories_converge_keep_every_covered_write_and_bring_nothing_back() 
     assert_eq!(tally.get("diverged"), 0);
 }
 
+/// An interrupted transfer resumes.
 #[test]
 fn slow_histories_converge_with_writes_and_partitions_during_transfers() {
     let plan = Plan { writes: 70, cuts: 4, ..Plan::default() };
@@ -171,6 +172,7 @@ fn with_disks(mut config: SimConfig) -> SimConfig {
     config
 }
 
+/// Peers resend the data that a crashed node had not acknowledged.
 #[test]
 fn crashes_and_failing_disks_lose_nothing_acknowledged() {
     let plan = Plan { crashes: 5, disk_faults: 2, ..Plan::default() };

@@ -206,6 +206,7 @@ fn overload(nodes: usize, keys: usize, other_bytes: usize) -> (u64, usize) {
     (load.cluster.engine(load.slow_node()).unwrap().status().counters.walks_in, stale)
 }
 
+/// A member that gets the state stays seconds behind.
 #[test]
 fn a_lagging_member_gets_the_state_only_if_that_is_much_smaller_than_its_backlog() {
     for nodes in [2, 3, 7] {

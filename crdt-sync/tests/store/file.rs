@@ -54,6 +54,7 @@ fn a_missing_directory_is_a_disk_error() {
     assert!(matches!(error.fault, StoreFault::Disk { kind: ErrorKind::NotFound, .. }), "{error}");
 }
 
+/// The error names the file.
 #[test]
 fn a_truncated_file_is_rejected_and_left_unchanged() {
     let path = path("short.redb");

@@ -236,6 +236,8 @@ async fn a_cluster_that_stopped_sells_every_unit_once() {
 }
 
 /// A successor sells the units of a retired member. A later restart from the member's store is rejected.
+///
+/// The retired member receives the reason, and rejects writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_units_of_a_retired_member_are_sold_by_others_and_it_stays_out() {
     let (ca, disks) = (authority(), [(); 2].map(|()| FaultyStore::default()));
@@ -274,6 +276,8 @@ fn sell_all(nodes: &[&Shop]) -> u32 {
 }
 
 /// No node can distinguish a clone of its whole disk from the original, before both are in one cluster.
+///
+/// `readiness` reports the clone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_nodes_with_a_cloned_disk_one_sells_the_rest() {
     let (ca, disk) = (authority(), FaultyStore::default());
@@ -402,6 +406,7 @@ async fn child(path: PathBuf) {
     }
 }
 
+/// No unit is sold twice.
 #[test]
 fn a_killed_process_sells_the_rest_after_its_start() {
     if let Ok(path) = std::env::var(STORE_PATH_VAR) {

@@ -171,6 +171,8 @@ async fn a_copy_of_the_file_has_no_rights_in_named_documents() {
 }
 
 /// After a downgrade, a release without named documents writes to the unnamed one and preserves the others.
+///
+/// That program leaves the other documents in the file unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_with_many_documents_still_works_for_a_program_with_one() {
     let (file, ca) = (path("both.redb"), Ca::generate("shop").unwrap());

@@ -265,6 +265,8 @@ mod tests {
     use crate::{Node, certs::Ca};
 
     /// The test sets the flags itself, because it cannot close the socket or set the machine's clock.
+    ///
+    /// `readiness` and the log report both events.
     #[tokio::test]
     async fn a_lost_socket_and_a_wrong_clock_are_told_and_keep_nobody_away() {
         let identity = Ca::generate("test").unwrap().issue("a").unwrap();

@@ -449,6 +449,7 @@ mod tests {
         reading.abort();
     }
 
+    /// The node binds a new socket.
     #[tokio::test]
     async fn a_port_that_others_took_meanwhile_is_taken_back_when_it_is_free() {
         let shared = Arc::new(Shared::default());

@@ -261,6 +261,7 @@ fn hello_with_unauthenticated_name_is_rejected() {
     assert!(Hello::decode(&unnamed, "london", &config()).is_ok());
 }
 
+/// An error reports the lack of a common version.
 #[test]
 fn hello_version_is_checked_first() {
     let decode_hello = |bytes: &[u8]| Hello::decode(bytes, "tokyo", &config());

@@ -229,6 +229,7 @@ fn play(seed: u64) -> u64 {
 
 const SEEDS: &[u64] = &[0, 1, 2, 3];
 
+/// No logout is undone. No extended key is deleted, except beside a long absent member (I59, I61).
 #[test]
 fn collection_changes_no_read_frees_keys_in_time_and_ends() {
     seeds::play_all(SEEDS, play);

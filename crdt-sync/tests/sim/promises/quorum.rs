@@ -205,6 +205,7 @@ fn random_bad_members_delay_a_majority_at_most_three_seconds_longer_than_dead_on
     }
 }
 
+/// I57 also holds for a creation or a deletion.
 #[test]
 fn random_hosts_outside_a_majority_confirm_no_write_on_stale_data() {
     let layouts = [

@@ -187,6 +187,7 @@ mod tests {
     use super::*;
     use crate::proto::{Config, MemberState};
 
+    /// The node still dials known members without delay.
     #[test]
     fn members_that_were_never_linked_are_dialled_at_a_limited_rate() {
         let mut config = Config::new("c");

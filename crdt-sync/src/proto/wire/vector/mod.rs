@@ -224,6 +224,7 @@ mod tests {
         assert_eq!(read(&mut Reader::new(&beyond)), order, "a run after the end");
     }
 
+    /// Counts and lengths are checked before memory is allocated.
     #[test]
     fn huge_counts_fail_as_truncated_input() {
         // This input announces 2^60 replicas or runs, but then it ends.
