@@ -21,6 +21,16 @@
 //! | a peer is slow, and the writer has queued its update | a response permits one copy, and further ones only after its ack; a duplicate [pauses](crate::proto::peer::relay) copies and queries |
 //! | the writer is a client, or outside the mesh | a node that gets its updates directly confirms them if it forwards them, and otherwise acknowledges them to all |
 //! | a caller waits for replication | the *save* frame makes a peer acknowledge these updates directly |
+//!
+//! # Timing
+//!
+//! By default, a round ends after 265 ms, and a confirmation is overdue after 630 ms. Both times grow by the round-trip time of the
+//! slowest link, by at most one second. The writer withholds a confirmation only if more than four acks are late, and under
+//! continuous writes it still confirms every ten seconds. It repeats a round when 15 of 16 late peers have acknowledged.
+//!
+//! Every 100 ms, a node queries one random peer whose confirmation is overdue. If the response lacks waiting updates, the node
+//! queries four more peers. If more than four links are paused or await a response, the whole mesh is overloaded. The node then
+//! spaces its queries by 100 ms per such link, so that duplicates do not grow with the cluster size.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

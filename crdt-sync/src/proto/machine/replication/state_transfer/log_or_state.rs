@@ -1,6 +1,13 @@
 //! Chooses between the log and a state transfer for a peer that either one could serve.
 //!
 //! If the log lacks updates that the peer needs, there is no choice. `Peer::refresh_gap` detects that case.
+//!
+//! A linked member gets the state if it lags by five seconds, and its backlog is at least 64 KiB and four times the size of the
+//! whole state. Three restrictions apply:
+//!
+//! - A state above 4 MiB is sent only when the log overflows.
+//! - Most of the donor's other peers must keep up, because otherwise the donor is the slow node.
+//! - If the member does not request the state within ten seconds, the donor falls back to the log.
 
 use std::time::Duration;
 
