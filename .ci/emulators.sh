@@ -1,5 +1,15 @@
 # shellcheck shell=bash
 # The steps of `.ci/full` that run programs for Windows under Wine, and for 32-bit ARM under qemu.
+#
+# `bash .ci/full emulators` runs all three. `windows` and `arm` run the two commands of the README, and `mixed` runs the example
+# `systems`. They install Rust targets and, as root, Debian packages. If an installation fails, they report a skip.
+#
+# The programs run unmodified. Each emulator loads a small shim library, whose file in `.ci/emulators` explains the gaps that it fills.
+#
+# Passing under emulation does not prove that the real platform works. Wine lets a program read a locked file, which Windows
+# rejects. qemu keeps the memory ordering of x86-64, which is stricter than ARM's. Tests with `cfg(unix)` are not compiled on
+# Windows, and the host's tests need Unix.
+#
 # shellcheck disable=SC2154 # common.sh sets `scratch`
 
 readonly WINDOWS=x86_64-pc-windows-gnu ARM=armv7-unknown-linux-gnueabihf
