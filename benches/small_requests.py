@@ -1,4 +1,7 @@
-"""Prints the processor time of a host for each small request, at 100 and at 10,000 records. It needs Linux."""
+"""Prints the processor time of a host for each small request, at 100 and at 10,000 records. It needs Linux.
+
+A time is the median of nine runs. The script fails if the ratio of both sizes exceeds 3, unless the row gives a reason.
+"""
 
 import argparse
 import http.client

@@ -1,4 +1,8 @@
-"""Measures `import` and `export`, beside a script with the same batches and an earlier release. It needs Linux."""
+"""Measures `import` and `export`, beside a script with the same batches and an earlier release. It needs Linux.
+
+The script imports and exports 200,000 records of 1 kB. Its CPU time covers the command and the host, until all
+documents are evicted. Smaller records need more space per byte of JSON.
+"""
 
 import argparse
 import hashlib

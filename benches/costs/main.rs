@@ -1,6 +1,14 @@
 //! Compares deterministic costs of this commit with those of the last release: see "Costs" in `benches/README.md`.
 //!
+//! Each scenario of a cluster or a document runs at two sizes. Cluster results are the mean of three seeds.
+//!
+//! - Allocations are measured in the dev profile on a 64-bit system, including the simulator and debug assertions.
+//!   Allocated bytes are the total, not the peak. Random hash seeds can add or save a few allocations.
+//! - Frames and their bytes exclude QUIC, compression and datagrams.
+//! - Latency is the virtual time until a write is visible on a receiver. If only one member is faulty, it is node 1.
+//!
 //! `renew.sh` builds these files with the libraries of that release, so they use only API that both versions have.
+//! Pods therefore do not reuse replica ids. The soak test measures reuse.
 
 mod clusters;
 mod documents;

@@ -1,4 +1,30 @@
-// `crdt-host` beside Hocuspocus and y-websocket, for 1,000 pages in 100 documents. `README.md` has the command and the method.
+// Compares `crdt-host` with Hocuspocus and y-websocket, for 1,000 clients in 100 documents. `README.md` has the
+// command, and the settings of each server.
+//
+// The servers take turns, and receive the same keystrokes with the same timing. The clients use the npm package,
+// `@hocuspocus/provider` and `y-websocket`. They run in one process, without a local store.
+//
+// 1. A server starts with a file of 100 documents. Each has one text of ten paragraphs and 10,000 characters.
+// 2. 1,000 clients connect within five seconds, ten per document. Each has its own socket, and shows a name and a
+//    caret.
+// 3. Each client moves its caret, and types ten keystrokes at the end of its own paragraph, five per second. One is a
+//    backspace. Clients start at random times within 30 seconds, so the server receives about 350 keystrokes per
+//    second, some of them concurrent.
+// 4. The clients idle for three seconds.
+//
+// Each client's text must match the result of the same keystrokes on a plain string. The server is then killed and
+// restarted, and new clients must receive the same texts. The run fails on a mismatch, or if a client had to reconnect.
+//
+// - processor time: user and system CPU time of all server threads in steps 2 to 4, excluding startup
+// - memory: resident memory of the server, including program code and excluding kernel buffers
+// - delay: latency from an edit in one client to the event in each other client, including both client libraries
+// - traffic: TCP payload in both directions, including presence, acknowledgements and pings
+//
+// With `--quick`, 100 clients type in 10 documents within four seconds, and the ratios are unreliable.
+//
+// With `--yjs`, `crdt-host` runs twice with its own `--yjs` option: for `@hocuspocus/provider`, and for `y-websocket`.
+// Each run is compared with both alternatives. The workload and checks are unchanged, and all clients periodically
+// resend their presence.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,6 +1,39 @@
-//! Runs the same work on `crdt-sync`, `iroh-docs` and the sync protocol of `automerge`. README.md has the method.
+//! Runs the same work on `crdt-sync`, `iroh-docs` and the sync protocol of `automerge`. README.md says how to build it.
+//!
+//! ```text
+//! --durable        measure durable writes instead of replication
+//! --quick          a twentieth of the keys, and no repetitions
+//! --json FILE      also write the rows as JSON
+//! --ours PROGRAM   use another build of our side
+//! --only JOB       run one job
+//! --engine NAME    with --only: run iroh-docs, automerge or floor once in this process, for a profiler
+//! --keys N         with --engine: use another size
+//! --held           with --engine: let automerge send only after its last write
+//! ```
+//! The program prints a Markdown table, and its progress on stderr. Bold marks a factor that misses its target.
 //!
 //! `scenes/src/lib.rs` describes the jobs. Our engine runs in the program of `ours/`, which this one starts.
+//!
+//! # Measurement
+//!
+//! - Each engine runs each job in a separate process. All nodes of the job share that process, and use 127.0.0.1.
+//! - Each result is the median of up to five processes. No further process starts after three seconds.
+//! - At the end of a job, every node is checked against a reference map. A mismatch fails the run.
+//! - Bytes are the UDP or TCP payload that all nodes send, until 300 ms after the job ends. For a join or the
+//!   reconciliation of differing replicas, bytes and time include the handshake.
+//! - Memory is the peak growth in resident memory, per key and node. All engines use the system allocator.
+//! - A writer stops after ten seconds. The table then states how many keys it wrote.
+//! - A reconciliation or join times out after 40 seconds. The table then shows a lower bound, and the nodes are not
+//!   checked.
+//! - If another engine's process takes 100 seconds, that engine gets a tenth of the keys. The table states this size.
+//!
+//! # Durable writes
+//!
+//! - The store is in a folder beside the program, because `/tmp` is often in memory. Results depend on that disk.
+//! - Fifty unmeasured writes come first, so that the journal is in use. At the end, the store is reopened and checked
+//!   against a reference map.
+//! - CPU time is the user and system time of the process. Fsyncs are its calls of `fsync` and `fdatasync`. Bytes are
+//!   those that it passes to the kernel, so they exclude the file system's own journal and its rounding to blocks.
 
 mod automerge_node;
 mod contender;

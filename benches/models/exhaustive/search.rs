@@ -1,4 +1,9 @@
 //! The breadth-first search.
+//!
+//! The checker does not use `stateright`, whose actors need a state that is `Clone` and `Hash`. An engine is neither,
+//! because the right to write as a replica must not be copied (invariant I7). With input histories as states, the crate
+//! would replace only the loop in this file. It would also identify states by a 64-bit hash, and add twelve test
+//! dependencies.
 
 use std::fmt;
 use std::hash::Hash;

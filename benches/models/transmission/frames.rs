@@ -1,4 +1,15 @@
 //! Counts real frames in the unit of the paper. `crdt-sync/src/proto/frame/` describes their format.
+//!
+//! The program parses each frame and datagram that the engines send, and checks its update count against their
+//! counters. An unknown frame kind is an error. The table of the engines has these columns:
+//!
+//! - payload: the entries in all sent updates, duplicates included
+//! - ids: one per update id, and one per range of new or removed dots. A new dot that the frame implies is not counted.
+//! - control: one per range in an acknowledgement or response, and one per request number, hash, pruned writer or
+//!   reference to an update that a later one overtook
+//! - ours: the sum of these three
+//! - bytes: the length of all frames and datagrams
+//! - with single dots: the ratio to the best baseline if each new or removed dot counts as an entry
 
 use std::collections::BTreeMap;
 

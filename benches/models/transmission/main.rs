@@ -1,6 +1,6 @@
 //! Reproduces the transmission results of Enes, Almeida, Baquero and Leitão (ICDE 2019), and adds this engine.
 //!
-//! `README.md` in this folder has the method and its limits.
+//! `README.md` in this folder has the method and its limits. `--json FILE` also writes the rows, with single dots.
 
 mod agenda;
 mod baselines;

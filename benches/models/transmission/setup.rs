@@ -1,4 +1,11 @@
 //! The topologies and workloads of the paper, and its results.
+//!
+//! There are 15 nodes, in a tree with 14 connections or a mesh with 30. Each node makes 100 updates, one per second.
+//! Message latency is 2 ms, without loss. Each result is the mean of three runs with different timing offsets and keys.
+//!
+//! - `GSet`: An update adds a new element.
+//! - `GCounter`: An update adds one.
+//! - `GMap K%`: An update writes about K % of the node's own keys. The map has 1,000 keys, and our type is `LwwMap`.
 
 pub(crate) const NODES: usize = 15;
 /// The number of updates of each node.

@@ -28,7 +28,7 @@
 //! The columns:
 //!
 //! - `floor+dot`: a standard `HashMap` with a version vector. It is the least data that replicas need. It loses updates
-//!   out of order, and it cannot send a removal.
+//!   out of order, and it cannot send a removal. Ratios to it depend on the machine.
 //! - `crdts`: `Orswot` and `Map`, in MessagePack. Its merge consumes the other state, so the state is copied first.
 //! - `ours`: `Doc<OrSet<String>>`, `Doc<LwwMap<String, String>>` and `Doc<OrMap<String, OrSet<String>>>`
 //! - `dson`: `OrMap<String>`, in MessagePack. Rows of single writes use ten writes to a state of half the size. The
@@ -51,11 +51,14 @@
 //! # Text
 //!
 //! The last table of `peers` repeats the edits of two people who wrote a text. The trace is in `benches/peers/traces/`,
-//! with its author and licence.
+//! with its author and licence. `--trace` takes an unpacked file of <https://github.com/josephg/editing-traces>, from
+//! `ascii_only` or `concurrent_traces`.
 //!
 //! - Each edit is an update or transaction of its own, except in one row.
 //! - *One edit and its bytes* includes the update that other replicas need.
+//!   `diamond-types` builds an update only on request, so use this row for an editor that sends its edits.
 //! - `diamond-types`, `loro` and `automerge` keep the history, and their states contain it.
+//! - `automerge` and `loro` compress their states. `diamond-types` runs without compression.
 //! - In a concurrent trace, each writer has a replica. An edit includes its merge on all others. `automerge` takes
 //!   minutes for this and is left out.
 //! - Each row ends with a comparison of the text.

@@ -1,4 +1,11 @@
-//! The processor time of a request for a resting document, on three hosts together and on a single one.
+//! Measures the CPU time of a request for an evicted document, on three hosts together and on a single one.
+//!
+//! - One host, and then a cluster of three, stores 50,000 counters, or 1,000 with `--quick`. All documents are then
+//!   evicted.
+//! - A client reads a tenth of the counters once each on the first host, and later increments another tenth, at 500
+//!   requests per second.
+//! - Each result is the total CPU time of all hosts per request, until the documents are evicted again.
+//! - At the end, every host must have every increment.
 
 use std::io::{Error, Result};
 use std::path::Path;

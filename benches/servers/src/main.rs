@@ -1,4 +1,21 @@
-//! Runs the same requests against `crdt-host` and Redis, or against one host and three. `README.md` has the method.
+//! Runs the same requests against `crdt-host` and Redis, or against one host and three. `README.md` has the commands.
+//!
+//! ```text
+//! --redis PROGRAM   another server, such as valkey-server
+//! --folder DIR      the data directory; defaults to the current directory
+//! --quick           one round of half a second
+//! --cluster         compare three hosts with one, instead of with Redis
+//! --json FILE       write the rows for benches/evidence.py
+//! ```
+//!
+//! - There are 1,000 counters, each a document or a key. Requests pick them at random.
+//! - An increment (*addition* in the tables) is a `POST` with `add`, or `INCR`. A read is a `GET`. 100 increments are
+//!   one `POST /batch`, or a pipeline.
+//! - One thread runs all clients, on the same machine. Each client waits for a response before it sends the next
+//!   request.
+//! - The servers take turns. Each result is the median of five three-second rounds.
+//! - Each read is checked against the acknowledged increments. At the end, both servers are killed and restarted, and
+//!   all counters are checked. This detects a lost write, but not a missing fsync.
 
 mod client;
 mod cluster;

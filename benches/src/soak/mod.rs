@@ -1,5 +1,8 @@
 //! Ages a cluster that runs five recipes of `crdt-examples`, in virtual time.
 //!
+//! It includes the source files of those examples, and calls their edit and read functions on one document. The pods are
+//! engines without stores, on a network without latency or loss.
+//!
 //! Each day has a rolling deployment, with new or stable [`PodNames`]. One minute of traffic follows, in which all pods write
 //! concurrently. The clock skips the rest of the day. After each round of writes, and after garbage collection, each pod must
 //! show the values of an independent model.

@@ -1,4 +1,24 @@
-// The costs of a shop against its age. `benches/web/README.md` has the method.
+// Plots the costs of a shop against its age. `benches/web/README.md` has the command.
+//
+// Three hosts on loopback serve 20 products, 200 carts and the last 1,000 orders. The script sends 1,000 requests per
+// second for 17 minutes, each to a random host. At the end, each host must have the values that the script has
+// computed.
+//
+// Of 100 requests:
+//
+// - 73 read a product.
+// - 10 increment a counter, with an idempotency key.
+// - 5 sell or replenish stock (a bounded counter), with an idempotency key.
+// - 5 replace a cart.
+// - 2 create a session with a ten-second TTL, 2 create an order, and 2 delete the oldest order.
+// - 1 queries the orders of a customer.
+//
+// Every 2,500 requests, two new browser clients and a new Yjs editor visit. One host restarts every 50,000 requests,
+// and is killed for every second restart. Another is unreachable from request 400,000 to 500,000. Idempotency keys are
+// retained for 10 seconds and tombstones for 20. Idle documents are evicted after 10 seconds.
+//
+// Each point is the mean of 50,000 requests. Memory and file sizes are measured on the host that never stops. Written
+// bytes and CPU time are totals for all three hosts. The plot shades the outage.
 
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

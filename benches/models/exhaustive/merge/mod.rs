@@ -1,4 +1,9 @@
 //! Checks `Doc`: every choice of a few writes, with every order of their deltas.
+//!
+//! The document has an `OrSet`, an `MvRegister`, a `Text` and a `PnCounter`. A write adds to all of them, or removes
+//! from all of them, and records the writes that its replica had observed. Any replica can write. Any delta can reach
+//! any replica at any time, or never. Other steps duplicate a delta, merge a full state, or restart from the encoded
+//! document.
 
 mod oracle;
 mod replica;

@@ -1,4 +1,7 @@
 //! Checks `Engine`: every order of a few writes, their frames, their batches, timers and faults.
+//!
+//! The document has an `OrMap` of `MvRegister`s, and one of `GCounter`s. Each value and each bit of a sum identifies
+//! its write, so a read shows which writes a new one replaces.
 
 mod bounds;
 mod histories;

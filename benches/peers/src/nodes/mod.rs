@@ -3,7 +3,7 @@
 //! `peers --nodes` edits the value at `/notes/UUID/body`. Ours is a `Node<Json>` with a `RedbStore` and the default
 //! settings. The other crates have no node and no file: they edit in memory, commit, and export the update. Their
 //! snapshot stands for the state, the join and the stored content. Each crate runs once. Every replica is compared with
-//! the same edits on plain data.
+//! the same edits on plain data. The *content* is the final text or JSON.
 //!
 //! The workloads:
 //!

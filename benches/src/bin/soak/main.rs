@@ -1,7 +1,15 @@
 //! Prints the costs of a cluster by its age as CSV, with and without the reuse of replica ids.
 //!
 //! Ten pods are replaced daily, one crashes every 30 days, and the middle day has a tenfold burst. [`crdt_benches::soak`] has the
-//! workload and the checks.
+//! workload and the checks. Replaced pods get new names, or keep theirs with `--stable-names`.
+//!
+//! - Entries include tombstones, and are counted at the end of a day.
+//! - The heap is the allocated memory of one engine at shutdown, including its log and member list.
+//! - The traffic of a join counts the frames and datagrams on all connections until the new pod has the data, excluding
+//!   QUIC overhead.
+//!
+//! The run without reuse ends after 30 days, because each day takes longer to simulate than the last.
+//! `--days-without-reuse` extends it.
 
 mod plot;
 

@@ -6,7 +6,15 @@
 //!   TYPE...    only the types whose names start like this, such as LwwMap
 //! ```
 //! The two tables go to stdout, and the progress to stderr. The program fails if a contender shows other contents than
-//! the oracle. `benches/results/operations.md` has the method and the results.
+//! the oracle. `benches/results/operations.md` has the results.
+//!
+//! - A time is the median CPU time of one call. The contenders take turns, and the oracle checks them after each row.
+//! - Keys have 20 bytes. A string has 24 bytes, a struct has four fields, and bytes are 128 random ones.
+//! - Each write is a transaction of its own. *Read* returns a copy of the value.
+//! - *Merge a delta* includes its decoding. *Merge a copy* takes a replica that is one write ahead.
+//! - *Encode* follows a write, so that no crate can return cached bytes. *Decode* includes one read, which loro needs
+//!   to decode.
+//! - *Slow* means that filling the state would take more than ten seconds.
 
 mod automerge;
 mod contender;
