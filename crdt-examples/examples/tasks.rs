@@ -1,4 +1,4 @@
-//! A task list on two devices, through two releases. These are the code blocks of `docs/rust/guide.md` and its next pages.
+//! A task list on two devices, through two releases. `docs/rust/guide.md` and its next pages quote this program.
 //!
 //! `cargo run -p crdt-examples --example tasks`
 
@@ -47,6 +47,7 @@ fn create(task: &TaskEditor<'_>, author: &str, title: &str) {
     task.title.set(title.into());
 }
 
+/// The laptop removes a task while the phone renames it. The required field lets the removal win.
 fn first_edits() -> Doc<Board> {
     let mut ann = Replica::random();
     let mut laptop = Doc::<Board>::new();
@@ -100,6 +101,7 @@ async fn start<T: Replicated>(name: &str, secret: &str, folder: &Path) -> Result
 
 const LIMIT: Duration = Duration::from_secs(60);
 
+/// Ends a simulated partition, and waits until each node has the other's writes.
 async fn meet(laptop: &Node<impl Replicated>, phone: &Node<impl Replicated>) -> Result {
     phone.heal();
     laptop.wait_for(&phone.token()?, LIMIT).await?;
@@ -169,6 +171,7 @@ async fn save_a_form(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
     Ok(())
 }
 
+/// A list index is valid only for the state that the user saw, so it is applied to a fork.
 async fn remove_a_row(laptop: &Node<Board>, phone: &Node<Board>) -> Result {
     laptop.try_update(|board| board.agenda.set_from(&["a", "b", "c", "d"]))?;
     meet(laptop, phone).await?;
@@ -200,6 +203,7 @@ struct Row {
     name: String,
 }
 
+/// A row with an `id` keeps the item's other fields when it is renamed.
 fn rename_a_row() -> Result {
     let mut ids = IdGen::new(Replica::random());
     let mut draft = Fork::of(&Doc::<List<Purchase>>::new());
@@ -317,6 +321,7 @@ async fn restore_a_version(laptop: &Node<Board>, phone: &Node<Board>) -> Result 
     Ok(())
 }
 
+/// The second release. In a real program, the structs would keep their names.
 #[derive(Crdt, Serialize)]
 struct BoardV2 {
     #[crdt(tag = 1)]
@@ -403,6 +408,7 @@ fn tasks_with_text(board: &BoardV2) -> Vec<u32> {
     board.tasks.iter().filter(|(_, task)| task.has_text.is_enabled()).map(|(id, _)| *id).collect()
 }
 
+/// Registers the names of earlier migrations. Call it after each startup.
 fn resume_migrations(node: &Node<BoardV2>) -> Result {
     node.read(|board| tasks_with_text(board))?.into_iter().try_for_each(|id| migrate(node, id))
 }
@@ -456,6 +462,7 @@ async fn upgrade(laptop: Node<Board>, phone: Node<Board>, secret: &str, folder: 
     Ok(())
 }
 
+/// A set becomes a map from label to colour. A removal by the old release affects only the old field.
 #[derive(Crdt)]
 struct Labels {
     #[crdt(tag = 1)]
@@ -485,6 +492,7 @@ fn remove_an_old_label() {
     assert_eq!((phone.colour("home"), phone.colour("work")), (None, Some(7)));
 }
 
+/// Restores a version from before the migration, which has neither texts nor cents.
 fn restore(node: &Node<BoardV2>, version: &[u8]) -> Result {
     let mut old = Doc::<BoardV2>::decode(version, &Limits::TRUSTED)?;
     let mut present = node.read(Fork::of)?;
@@ -583,14 +591,21 @@ fn each_step_of_the_guide_gives_the_right_values() -> Result {
     main()
 }
 
+/// A line `// …` in a block stands for omitted code.
 #[test]
-fn this_program_is_the_code_of_the_guide() -> Result {
-    let mut blocks = Vec::new();
+fn the_guide_quotes_this_program() -> Result {
+    let program: Vec<&str> = include_str!("tasks.rs").lines().map(str::trim).collect();
     for page in ["guide", "editing", "schema-evolution", "simulation", "transports"] {
         let text = fs::read_to_string(format!("{}/../docs/rust/{page}.md", env!("CARGO_MANIFEST_DIR")))?;
-        blocks.extend(text.split("```").filter_map(|part| part.strip_prefix("rust\n")).map(str::to_owned));
+        assert!(text.contains("```rust\n"), "{page}.md has no code");
+        for block in text.split("```").filter_map(|part| part.strip_prefix("rust\n")) {
+            let lines: Vec<&str> = block.lines().map(str::trim).collect();
+            for quotation in lines.split(|line| *line == "// …") {
+                let is_found = program.windows(quotation.len()).any(|window| window == quotation);
+                assert!(is_found, "{page}.md has lines that this program lacks:\n{}", quotation.join("\n"));
+            }
+        }
     }
-    assert!(include_str!("tasks.rs").contains(&format!("tasks`\n\n{}\n#[test]", blocks.join("\n"))));
     Ok(())
 }
 

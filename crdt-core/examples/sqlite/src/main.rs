@@ -1,4 +1,6 @@
 //! A document in a column of SQLite, with concurrent requests: `cargo run --bin sqlite-column`
+//!
+//! It needs `crdt-core`, `tempfile`, and `rusqlite` with the feature `bundled`. `docs/rust/database.md` has the rules.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -123,11 +125,12 @@ fn concurrent_requests_lose_no_view() -> Result {
 }
 
 #[test]
-fn this_program_is_the_code_of_the_guide() -> Result {
+fn the_guide_quotes_this_program() {
     let page = include_str!("../../../../docs/rust/database.md");
-    let code = page.split("```").find_map(|part| part.strip_prefix("rust\n")).ok_or("no code")?;
-    assert!(include_str!("main.rs").contains(&format!("column`\n\n{code}\n#[test]")));
-    Ok(())
+    assert!(page.contains("```rust\n"), "the page has no code");
+    for code in page.split("```").filter_map(|part| part.strip_prefix("rust\n")) {
+        assert!(include_str!("main.rs").contains(code), "this program lacks these lines:\n{code}");
+    }
 }
 
 #[cfg(test)]
