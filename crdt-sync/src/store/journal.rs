@@ -3,6 +3,13 @@
 //! A database transaction writes several pages and syncs twice, whereas a journal entry needs one write and one sync.
 //! Each transaction is a *checkpoint*: it stores the batches of the journal, and a new random *epoch*. Only entries of
 //! that epoch are valid, so the journal restarts right after its id. `docs/internals/store-format.md` has the layout.
+//!
+//! The journal becomes active after eight commits within a second. The file is removed after a second with fewer commits, and at
+//! shutdown. Creating and removing it takes six syncs, so a burst of 9 to 13 commits costs up to five more syncs than without a
+//! journal. Checkpoints happen each second, at 2 MiB, before a read of the change feed, and with each write that bypasses the journal.
+//!
+//! A batch of the unnamed document bypasses it if it has snapshot pieces or over 32 KiB of records, which would be written twice.
+//! So does a batch without records, so that a host's membership list raises no format version.
 
 mod encoding;
 #[cfg(fuzzing)]

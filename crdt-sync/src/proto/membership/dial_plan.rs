@@ -7,6 +7,20 @@
 //! A failed dial costs about 6 kB, and a fleet has many former members. So the members that are unreachable, or have
 //! not responded for a long time, share one rate limit. Members that shut down gracefully have the lowest priority,
 //! because they dial the cluster themselves when they restart.
+//!
+//! # Further links of a node with few links
+//!
+//! - A node keeps dialling a neighbour that it has bypassed, so they reconnect after a partition.
+//! - A node contacts random configured peers, first after a second and later every five minutes, so that subclusters that never
+//!   met discover each other.
+//! - `replicated` opens extra links, because acks travel only over direct links, and counts aggregated by others could not be
+//!   verified.
+//! - A node that needs escrow rights links to other holders of rights for 30 seconds, because its neighbours may have none.
+//! - The member with the lowest name contacts all others, 48 at a time, because a stability round needs a direct response from
+//!   each. It may lack the links for that, so the others take turns in name order if tombstones remain.
+//!
+//! The dialling side closes an unneeded link after `missed_after`. A node with more than half of `max_peers` links also closes
+//! inbound ones, so that a seed node has free capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -9,6 +9,10 @@
 //!
 //! [`crate::proto::membership`] has the tables. This folder connects them to the peers, and writes no update itself.
 //!
+//! The member list and the roster are sent in full once per link, and then as deltas. No update overtakes a row of the roster.
+//! Beyond 16 links in a mesh, a node forwards other members' rows to ten peers per second. A lost link changes two rows. If all
+//! nodes broadcast these at once, a busy cluster would lose more links and never recover.
+//!
 //! It uses from later layers: `check_stability_soon`, `escrow`, `escrow_mut`, `reject`.
 
 pub(super) mod completeness;

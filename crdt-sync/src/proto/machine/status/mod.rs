@@ -1,6 +1,9 @@
 //! Status: the report for operators, and whether this node is in sync with its peers.
 //!
 //! This file only reads. [`warnings`] emits events about limits and unreadable values.
+//!
+//! A status query scans neither the log nor the vectors of disconnected peers, because it holds the document lock and runs every
+//! few seconds. Instead, the node keeps log offsets, and a few counts per disconnected peer.
 
 mod warnings;
 
