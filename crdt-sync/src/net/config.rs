@@ -70,6 +70,9 @@ pub struct NetConfig {
     /// The approximate memory budget for loaded named documents, in bytes. Beyond it, the least recently used documents
     /// without a handle are evicted early. Until memory is available, the host exceeds the budget by about one eighth
     /// for peers, which retry other documents later. The application can always open documents. Default 1 GiB.
+    ///
+    /// The host does not evict a document with an open handle, a browser client, or changes that are not yet stored. If a
+    /// document is reopened within a second of its eviction, it stays until it has been idle for a second.
     #[doc(alias = "memory budget")]
     pub awake_bytes: usize,
 

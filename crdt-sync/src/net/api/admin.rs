@@ -65,6 +65,17 @@ impl<T: Replicated> Node<T> {
 
     /// Returns the other members of the cluster, with their addresses and whether they can be reached.
     ///
+    /// # Limits of failure detection
+    /// These limits apply to this list and to `Event::Member`:
+    ///
+    /// - **A node without any connection can keep its last list,** and always does if five or more members were running. For
+    ///   example, an offline device lists its server and the other devices as `Here`. Check the readiness reason `Isolated`.
+    /// - **A running member can be reported briefly,** usually for one round trip. This happens when a partition heals or one
+    ///   connection fails. In a star or a tree, it also happens after a start or the loss of a relay, with or without
+    ///   `evict_after` and `retire_after`. So wait two seconds before an expensive reaction.
+    /// - **A crash can stay unreported** if a relay fails together with the members behind it. The same holds if up to four
+    ///   survivors all restart before they report it, unless they have `evict_after`, or `retire_after` and a majority.
+    ///
     /// # Errors
     /// If the call comes from within the node's own `update` or `read`.
     pub fn members(&self) -> Result<Vec<Member>, NodeError> {

@@ -215,6 +215,12 @@ impl<T> Builder<T> {
     /// them. See [`HostBuilder::keep_all`](crate::HostBuilder::keep_all).
     ///
     /// Nodes without this setting can be in the same cluster. They keep links to all members.
+    ///
+    /// - [`Node::replicated`] opens extra connections for the duration of the call. For more than 96 nodes, raise
+    ///   [`Config::max_peers`](crate::Config::max_peers).
+    /// - For garbage collection, the node with the lowest name contacts all members. If the tombstones remain, the other nodes
+    ///   try in name order.
+    /// - A seed accepts `max_peers` new nodes at a time, so list several seeds if hundreds start at once.
     #[doc(alias("partial mesh", "neighbours", "overlay", "scale"))]
     pub fn few_links(mut self) -> Self {
         self.settings.few_links = true;

@@ -84,6 +84,13 @@ impl<T: Replicated> Node<T> {
     ///
     /// The call sorts all records, in short steps between which writes go on. Create an index once, at the start of the program.
     ///
+    /// If writes arrive faster than an index can sort them, the node slows its writers down, including the replication from
+    /// peers. So a query finds at most a few thousand writes unsorted.
+    ///
+    /// Two events block a query for longer, but no writer. After a join or another large state transfer, the first query waits
+    /// until the new records are sorted. If many keys expire at once, the next query waits until they have left the index. If
+    /// your service cannot afford that, query in `spawn_blocking`.
+    ///
     /// ```
     /// use crdt_core::LwwMap;
     /// use crdt_sync::{Identity, Node};

@@ -61,8 +61,25 @@ use crate::proto::{Now, Token, Written};
 /// on a signal.
 ///
 /// # Threads
-/// All nodes of a process share a tokio runtime of the library, with one thread for each core, from two to eight. All calls work
-/// on any thread and executor. Only a test with a paused tokio clock runs its nodes on its own runtime, in its time.
+/// All nodes of a process share a tokio runtime of the library, with one thread for each core, from two to eight. The threads
+/// sleep while no node runs. A custom store and the closures of [`watch_value`](Node::watch_value) run there too. All calls work
+/// on any thread and executor. A node logs to the `tracing` subscriber of the thread that started it.
+///
+/// | the last handle is dropped | the drop |
+/// |---|---|
+/// | in a task of a multi-threaded runtime | blocks that task, while the other tasks move to another thread |
+/// | on a single-threaded runtime, or in a `LocalSet` | blocks all its tasks, so await `shutdown` first if they must go on |
+/// | in the closure of any node | takes effect when that closure returns |
+/// | on a thread of the library | returns at once; the end of the starting runtime or thread waits for the shutdown |
+/// | while the closure of a watch is blocked | returns after a second; the end of the thread waits for the shutdown |
+///
+/// In the last case, the shutdown needs that closure to return. For example, it can be blocked by a mutex of the dropping thread.
+///
+/// If a handle outlives the runtime or thread that started the node, the end of that runtime or thread waits until the store and
+/// a connected peer have the writes.
+///
+/// A test with a paused tokio clock runs its nodes on its own runtime, so that they follow its time. A drop cannot block there.
+/// It shuts a node without a store down in the background, and aborts one with a store.
 ///
 /// # Example
 /// ```no_run
@@ -321,6 +338,20 @@ impl<T: Replicated> Node<T> {
     /// If the node was started by a [`builder`](Node::builder), this also stops its [host](Node::host) and the host's
     /// other documents. For a document from [`Host::open`](crate::Host::open), only that document shuts down: its
     /// handles reject writes until it is opened again. Its host goes on, so the store and any connected peer suffice for `true`.
+    ///
+    /// # Several nodes at once
+    /// A node without a store waits until its data is on a peer that stays, and dials further members if its peers stop too or
+    /// do not respond. It returns `false` if all members that stay are unreachable or too slow. It recognises only peers
+    /// without a store as stopping. Announcing its departure on a new connection can take one more second.
+    ///
+    /// A node with a store or with named documents first finishes its first dials, for up to one more second. With a store, it
+    /// also finishes incoming handshakes. If it has no connection and its first dials have failed, it counts as offline and
+    /// does not wait. It then delivers to its connected peers. If they do not respond, a node without named documents or
+    /// escrow rights also dials further members.
+    ///
+    /// With [`few_links`](crate::Builder::few_links), all peers can be stopping or have just crashed, so stop fewer than half
+    /// of such nodes at a time. A node that has just joined can also lose its seed before it connects to another member. In
+    /// both cases, `true` can mean that only stopped nodes have the last writes, so keep their stores.
     #[doc(alias("stop", "close"))]
     pub async fn shutdown(&self) -> bool {
         // The *root*, the document without a name, stands for the whole node. A named one shares its host with others.

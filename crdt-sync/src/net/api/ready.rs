@@ -47,6 +47,11 @@ impl<T: Replicated> Node<T> {
     /// So the first start of a cluster needs all listed nodes, or a first node without peers. A node that is not ready still reads
     /// and writes, so a device that must work offline need not call this.
     ///
+    /// A store records an unfinished join, so the node waits again after a restart. If a joining peer names further members,
+    /// the node also waits for its first dial to each, for at most 20 seconds. With `few_links`, it dials only its neighbours.
+    /// If a joining peer waits for a silent address, the node waits too, unless it lists itself, because its own list then
+    /// counts as complete.
+    ///
     /// If the type has a counter, a node that has just become ready also waits up to two seconds for a
     /// [used replica id](crate::Builder::reuse_replica_ids). Its writes then add no entry to the counters.
     ///

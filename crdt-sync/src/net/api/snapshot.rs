@@ -30,6 +30,8 @@ impl<T: Replicated> Node<T> {
     /// without the rest. The call copies the whole document, in short steps between which writes go on. For a large document,
     /// call it on a thread that may block. For frequent snapshots, use [`snapshots`](Node::snapshots).
     ///
+    /// During the copy, writers get up to half of its speed.
+    ///
     /// ```
     /// use crdt_core::LwwMap;
     /// use crdt_sync::{Identity, Node};

@@ -27,7 +27,7 @@ impl Host {
     /// A document's rights move after all its replica hosts have completed a stability round. A takeover that is
     /// pending after `limit` continues while the host runs. The call also covers evicted documents if the host knows
     /// their type: from [`keep_all_as`](crate::HostBuilder::keep_all_as), or because the program has opened them since
-    /// startup.
+    /// startup. A custom store must also implement `Store::documents_with_starts` for that.
     ///
     /// [`GoneForGood`] confirms that the lost stores will never be used again. If only such a store recorded a
     /// decrement, its rights can be spent twice.
