@@ -1,5 +1,25 @@
 <?php
-// A client for crdt-host. It needs PHP 8.1 with curl, and docs/http/clients.md shows its use.
+// A client for crdt-host. It needs PHP 8.1 with curl. docs/http/clients.md describes the calls, sessions and errors.
+// The methods are get, put, create, claim, change, delete and find.
+//
+// `require` this file, create one instance per incoming request, and set its cookie before any output:
+//
+//     $db = new Crdt(['http://127.0.0.1:8080'], getenv('CRDT_TOKEN') ?: '', $_COOKIE['db'] ?? '');
+//     try {
+//         $db->create('posts/7', ['title' => 'Tea', 'author' => 'ann']);
+//         $db->change('posts/7', [['op' => 'add', 'at' => Crdt::pointer('views'), 'amount' => 1]]);
+//         $posts = $db->find('posts/', ['author' => 'ann'], sort: '-views', limit: 20)->docs;
+//     } finally {
+//         setcookie('db', $db->cookie(), ['path' => '/', 'httponly' => true, 'samesite' => 'Lax']);
+//     }
+//     echo htmlspecialchars($posts[0]->value->title);
+//
+// - Write an empty object as `new stdClass()`, because PHP encodes `[]` as a list.
+// - Each instance starts with the first host. If that host is paused, each request takes 12 seconds longer, unless you
+//   use a load balancer with health checks.
+// - During an outage, the class writes empty marker files named `crdt-…` to the temporary directory. They let a
+//   partitioned region probe the other hosts once every five seconds instead of on each request.
+// - The class has no `update`. Use `change` with a `set` operation for each changed field.
 
 class Refused extends Exception {} // nothing was written; the code is the status
 class Unavailable extends Exception {

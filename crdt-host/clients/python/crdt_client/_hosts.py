@@ -1,4 +1,37 @@
-"""Gets an answer from one of the hosts: connections, redirects, retries and failover."""
+"""Gets an answer from one of the hosts: connections, redirects, retries and failover.
+
+All clients choose a host as follows. docs/http/client-authors.md says which responses make a host busy or unresponsive,
+and which ones are a fallback.
+
+A round is one pass over all hosts. End the call after a round in which a host returned `away` and none was busy. A
+single URL can be a load balancer, so give it eight rounds without backoff if `members` lists several names, or after
+`"session": true`. Send `host=linked` only in the first of these rounds.
+
+The next host may be the unreachable one. So first probe `/ready` on all remaining hosts in parallel in these cases:
+
+- Any request returned `isolated`.
+- A write returned `away` with at most one name in `members`.
+
+A host is unresponsive if the probe gets 502, 504 or no response within 0.7 seconds. Also probe the target of a redirect
+with the reason `away`. If the target is unresponsive, treat the attempt as `away`. After an `away` with one name, a
+read needs no probe, but its timeout is only three seconds while it sends `host=linked`.
+
+Keep using the first host that works. Rank busy hosts after it, then unresponsive ones, with the longest-unresponsive
+host last. Every five seconds, health-check each demoted host at `/ready` in the background, and reinstate it if the
+status is below 500. A host that lists several `members` is probably partitioned, so rank it as busy.
+
+Send `Prefer: host=linked`, so that an isolated host declines the request before executing it.
+
+1. At the end of the round, retry the hosts that declined, without the preference. A single URL must first decline 16
+   times in a row. A host that declined with `"starting": true` counts as busy, and comes last. Skip it if you have a
+   fallback response.
+2. If all other hosts have declined or are unresponsive, omit the preference for five seconds, or until a probe
+   succeeds.
+3. A fallback 404, 409 or 412 ends the call after its round, unless an attempt had an unknown outcome.
+4. An `away` without `"session": true` takes precedence over an isolated host: ignore any fallback response, and skip
+   step 1 for a write. The exception is a decrement without `copies`, because the isolated host can spend its own escrow
+   rights.
+"""
 
 import contextlib
 import json

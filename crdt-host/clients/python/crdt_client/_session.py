@@ -36,7 +36,7 @@ class Options(TypedDict, total=False):
     kinds: Mapping[str, Any] | None  # such as {"/seats": "stock"}
     copies: int | None  # the number of other hosts to wait for
     commit: Literal["now", "gathered"] | None
-    key: str | None  # calls with one key count once
+    key: str | None  # calls with one idempotency key count once, for up to seven days; not for `update`
 
 
 class Page(dict[str, Any]):

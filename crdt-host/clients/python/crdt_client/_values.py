@@ -23,7 +23,7 @@ def pointer(path: Path) -> str:
 
 
 def add(path: Path, amount: int = 1) -> Operation:
-    """Adds to a counter or a stock. The additions of all hosts count."""
+    """Adds an integer to a counter or a stock. The additions of all hosts count."""
     return {"op": "add", "at": pointer(path), "amount": amount}
 
 
@@ -38,7 +38,7 @@ def append(path: Path, value: Any) -> Operation:
 
 
 def remove(path: Path) -> Operation:
-    """Removes a key or a list item."""
+    """Removes a key or a list item. If it is missing, the call raises `Refused` with status 404."""
     return {"op": "remove", "at": pointer(path)}
 
 

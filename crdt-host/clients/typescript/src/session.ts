@@ -20,7 +20,7 @@ export interface Options {
   /** The number of other hosts to wait for. */
   copies?: number;
   commit?: "now" | "gathered";
-  /** Calls with one key count once. */
+  /** Calls with one idempotency key count once, for up to seven days. `update` takes none. */
   key?: string;
 }
 

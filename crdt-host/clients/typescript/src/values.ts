@@ -18,13 +18,13 @@ export function pointer(path: Path): string {
   return steps.map((step) => `/${step.toString().replaceAll("~", "~0").replaceAll("/", "~1")}`).join("");
 }
 
-/** Adds to a counter or a stock. The additions of all hosts count. */
+/** Adds an integer to a counter or a stock. The additions of all hosts count. */
 export const add = (path: Path, amount: number | bigint = 1): Operation => ({ op: "add", at: pointer(path), amount });
 /** Sets a value, and creates the missing objects above it. */
 export const assign = (path: Path, value: unknown): Operation => ({ op: "set", at: pointer(path), value });
 /** Appends an item to a list. The items of all hosts stay. */
 export const append = (path: Path, value: unknown): Operation => ({ op: "insert", at: `${pointer(path)}/-`, value });
-/** Removes a key or a list item. */
+/** Removes a key or a list item. If it is missing, the call throws `Refused` with status 404. */
 export const remove = (path: Path): Operation => ({ op: "remove", at: pointer(path) });
 
 export function random(): string {
