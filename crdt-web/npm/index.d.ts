@@ -13,7 +13,10 @@ export type Kinds = { [path: string]: "whole" | "text" | "counter" | { id: strin
 
 /** Settings of `open` for a JSON document. */
 export interface DocumentOptions<T = unknown> extends Options {
-  /** The kinds of the values that this page writes. */
+  /**
+   * The kinds of the values that this page writes. A plain string that is declared as a text is converted only when a write
+   * changes it.
+   */
   kinds?: Kinds;
   /** The content of a document that never had any. If several pages write equal content, it counts once. */
   initial?: T;
@@ -57,9 +60,22 @@ export interface Change {
  *
  * A path is a JSON Pointer such as `/tasks/0/title`. The empty path is the place itself. In a key, write `~1` for `/`
  * and `~0` for `~`. In a list, the step `id=7` selects the item with this field.
+ *
+ * Values are serialized as by `JSON.stringify`, so a `Date` becomes a string. A value that this would corrupt, such as a
+ * `Map` or `NaN`, is a `TypeError`.
+ *
+ * TypeScript checks paths and values against `T`:
+ *
+ * - A variable in a path stands for one list index, or one key of a `Record`. As with `cards[index]`, the type of such a
+ *   read excludes `undefined`, although the item can be missing.
+ * - A path is not checked if it begins with a variable, has a type parameter, or has a `string` in place of a fixed field.
+ *   If one variable holds several segments, write `as string` after the path.
  */
 export interface Place<T = any> {
-  /** Returns the value at a path, or `undefined`. It is the same object until it changes. */
+  /**
+   * Returns the value at a path, or `undefined`. It is the same object until it changes, so do not mutate it. Each call scans
+   * its whole result for such mutations, so in a loop prefer `doc.value.rows[at]` to `doc.get("/rows")[at]`.
+   */
   get<const P extends string = "">(path?: Path<T, P>): Found<T, P>;
   /** Returns a handle that follows the list items on a path. The place needs no value yet. */
   at<const P extends string>(path: Path<T, P>): Handle<Held<T, P>>;
@@ -75,24 +91,34 @@ export interface Place<T = any> {
   observe(listener: (change: Change) => void): () => void;
   /**
    * Returns a position in a text that keeps its place while others type. It is a string that `resolve` reads in any page.
-   * It stays `"after"` the character on its left, or `"before"` the one on its right.
+   * It stays `"after"` the character on its left, or `"before"` the one on its right. In a plain string, an anchor is only an
+   * index.
    */
   anchor<const P extends string>(path: Path<T, P, string>, index: number, side?: "before" | "after"): string;
-  /** Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes. */
+  /**
+   * Makes the value at a path equal to `value`. It writes only the differences, so others keep their changes.
+   *
+   * Reads round integers above 2⁵³. A `set` or `merge` at a path that already contains such an integer preserves its exact
+   * value, and so does `moveTo`. A copy to another path gets the rounded number. If two integers round to the same number, a
+   * write matches them by key and by unchanged list item, and otherwise by order.
+   */
   set<const P extends string>(path: Path<T, P>, value: Written<T, P, At<T, P>>): void;
   /** Applies a JSON Merge Patch (RFC 7396): `null` removes a key. */
   merge<const P extends string>(path: Path<T, P>, patch: Written<T, P, MergePatch<At<T, P>>>): void;
-  /** Removes the value at a path: a key or a list item. */
+  /** Removes the value at a path: a key or a list item. It throws an error if the value is missing. */
   remove<const P extends string>(path: Path<T, P>): void;
   /** Inserts an item into a list. Without an index, the item becomes the last one. */
   insert<const P extends string>(path: Path<T, P, readonly unknown[]>, value: Written<T, P, ItemAt<T, P>>, index?: number): void;
-  /** Moves an item of a list. It has the index `to` afterwards. */
+  /** Moves an item of a list. It has the index `to` afterwards. Concurrent edits to the item are preserved. */
   move<const P extends string>(path: Path<T, P, readonly unknown[]>, from: number, to: number): void;
   /** Adds to a counter. Additions of several users at the same time all count. */
   add<const P extends string>(path: Path<T, P, number>, amount: number): void;
   /**
    * Replaces a part of a text that several users can edit at the same time. A plain string or a missing value becomes a
    * text. Indices count UTF-16 units, as those of JavaScript strings do.
+   *
+   * Undoing the first edit of a plain string does not revert the conversion. A rejected edit leaves the string plain, unless
+   * the edit and the string together exceed the size limit of one update.
    */
   splice<const P extends string>(path: Path<T, P, string>, at: number, removed: number, inserted?: string): void;
 }
@@ -120,7 +146,12 @@ export interface Handle<T = any> extends Place<T> {
 export interface UndoOptions {
   /** It records the changes at or below these places. Default: the whole document. */
   paths?: readonly (string | Handle)[];
-  /** Edits of one string with shorter pauses are one step, with the fields that each key sets. Default: 500 milliseconds. */
+  /**
+   * Edits of one string with shorter pauses are one step, up to 500 edits. Default: 500 milliseconds.
+   *
+   * Typing remains one step even if each keystroke also sets fields, such as a last-modified time. Set them in the same
+   * `change`, because a separate edit joins the step only when a second keystroke repeats it.
+   */
   pause?: number;
   /** The number of steps that it keeps. Default: 100. */
   steps?: number;
@@ -130,7 +161,12 @@ export interface UndoOptions {
 
 /** Takes back the changes of this page, and leaves those of all others. */
 export interface UndoManager {
-  /** Takes back the last step that still has an effect. Returns whether there was one. */
+  /**
+   * Takes back the last step that still has an effect. Returns whether there was one.
+   *
+   * It skips a step that other users' changes depend on, such as a new or moved item that they have edited. If two users
+   * remove the same content, the second undo skips the part that is already restored.
+   */
   undo(): boolean;
   redo(): boolean;
   readonly canUndo: boolean;
@@ -158,7 +194,8 @@ export declare class Document<T = any, Shown = any> extends Replica<any, Shown> 
   readonly value: T;
   /**
    * Runs several edits as one change. Others see all of them or none, and an error cancels all of them. `get`, `value`,
-   * `at` and `items` include the edits so far. The function must not be `async`.
+   * `at` and `items` include the edits so far. The function must not be `async`, call `save`, `import` or `undo`, or create
+   * an anchor in a text that it has edited.
    */
   change<R>(edit: (document: this) => R, options?: { origin?: unknown }): R;
   /** Returns the present position of an anchor, or `undefined` if its text is gone. */
@@ -190,7 +227,10 @@ export declare function text(value?: string): string;
 /** Marks a number in a written value as a counter. The result is only for writes. */
 export declare function counter(value?: number): number;
 
-/** Deletes the local copy of a document, for example when a user signs out. */
+/**
+ * Closes a document in all tabs, and deletes its local copies, including unsent edits. It fails if a tab does not release its
+ * copy within five seconds.
+ */
 export declare function forget(url: Address): Promise<void>;
 
 /** A local copy with edits that no server has confirmed. */
@@ -199,7 +239,12 @@ export interface Unsent {
   readonly user: string | undefined;
 }
 
-/** Returns the local copies of all users that have unsent edits, open ones too. */
+/**
+ * Returns the local copies of all users that have unsent edits, open ones too.
+ *
+ * Background sync skips a copy for which the token lacks permission. If each document needs its own token, call this at
+ * startup. Open each `address` of the current `user`, await `saved({ on: "server" })`, and close it.
+ */
 export declare function unsentCopies(): Promise<Unsent[]>;
 
 /**

@@ -1,12 +1,17 @@
 /**
  * The WebSocket address of a document. With several hosts, pass an array with the address at each of them. If a host fails,
  * the page connects to the next one. The first address names the local copy, so keep it.
+ *
+ * An address has the form `ws://HOST/replicas/NAME`. It can also begin with `http`, or be a relative URL.
  */
 export type Address = string | URL | readonly (string | URL)[];
 
 /** Settings of `open`. An unknown one is a `TypeError`. */
 export interface Options {
-  /** The token for the server, or a function that returns one. The function is called for each connection. */
+  /**
+   * The token for the server, or a function that returns one. The function is called for each connection, with a
+   * one-minute timeout.
+   */
   token?: string | (() => string | Promise<string>);
   /** Whether the browser stores a copy. Default: true. */
   storage?: boolean;
@@ -42,10 +47,16 @@ export interface Other<P = any> {
   readonly value: P;
 }
 
-/** The values that the pages of a document show to each other. No store gets them, and each ends with the link of its page. */
+/**
+ * The values that the pages of a document show to each other. No store gets them. A value is removed when its page closes,
+ * 60 seconds after a network failure, or 10 seconds after its server fails.
+ */
 export interface Presence<P = any> {
   readonly value: P | undefined;
-  /** Replaces the value of this page. It is JSON of at most 16,000 bytes. With `undefined`, others no longer see this page. */
+  /**
+   * Replaces the value of this page. It is JSON of at most 16,000 bytes. With `undefined`, others no longer see this page. A
+   * page sends at most one value every 50 ms.
+   */
   set(value: P | undefined): void;
   /** Replaces these fields of the value, and keeps the others. */
   update(fields: Partial<P>): void;
@@ -65,7 +76,10 @@ export interface Status {
   readonly state: "local" | "connecting" | "online" | "offline" | "deleted" | "closed";
   /** Whether the server accepts changes, or `undefined` before the first connection. */
   readonly access?: "read" | "write";
-  /** The number of changes that the server lacks, or `undefined` without a connection. */
+  /**
+   * The number of changes that the server has not stored, or `undefined` without a connection. At 0, all changes survive a
+   * server crash.
+   */
   readonly unsent?: number;
   /** Whether the browser has stored everything. */
   readonly stored: boolean;
@@ -73,7 +87,7 @@ export interface Status {
   readonly waiting?: string;
   /**
    * The present problem, or `null`. A refusal has a `code` from 4400 to 4499, such as 4401 for a wrong token. A refused change
-   * stays here until the next edit.
+   * stays here until the next edit. A plain outage is not an error.
    */
   readonly error: (Error & { readonly code?: number }) | null;
 }
@@ -109,17 +123,25 @@ export declare class Replica<Core = any, Shown = any> {
   readonly presence: Presence<Shown>;
   /** Calls `edit` with the Rust object. A microtask then stores and sends the change. */
   edit<R>(edit: (core: Core) => R): R;
-  /** Calls `listener` after each change of the document or its status. Returns a function that ends this. */
+  /**
+   * Calls `listener` once per batch of changes, and after a status change. If a listener throws, the others still run. Returns
+   * a function that ends this.
+   */
   subscribe(listener: (replica: this) => void): () => void;
   /** Calls `listener` for each change that the server has refused. Returns a function that ends this. */
   onRefused(listener: (refusal: Refusal) => void): () => void;
-  /** Ends the link, and waits until the local store has everything. */
+  /**
+   * Ends the link, and waits until the local store has everything. The value stays readable, and unsent edits sync in the
+   * background.
+   */
   close(): Promise<void>;
   /** Gives a local document a server, and waits as `open` does. If the server refuses it, the document stays local. */
   connect(url: Address, options?: Options): Promise<void>;
   /**
    * Waits until the device or the server has stored the edits so far. It waits for a server that is unreachable. It rejects
-   * after a refusal, a deletion or an error of the local store, and if the document is closed first.
+   * after a refusal, a deletion or an error of the local store, and if the document has no server or is closed first.
+   *
+   * The server usually batches edits for two seconds, but this call starts its commit immediately.
    */
   saved(options?: SavedOptions): Promise<void>;
   /**
