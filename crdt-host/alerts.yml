@@ -39,11 +39,18 @@ groups:
         expr: crdt_sync_certificate_end_timestamp_seconds - time() < 14 * 86400
         annotations:
           summary: The certificate for links ends within two weeks. Renew it.
+      # It fires while garbage collection waits for an unreachable member, until that member rejoins, or is evicted or retired.
+      # A node without any connection counts all members that it waits for. The cluster does not wait for a node without a
+      # store that has shut down gracefully. It does wait for one with a store, which may restart.
+      #
+      # After the two sides of a partition have evicted each other, a node cannot tell that from a crash. This alert then
+      # continues only while a DNS name with several addresses lists the evicted member. ClusterSplit needs no such name.
       - alert: MemberMissing
         expr: crdt_sync_members_missed > 0
         for: 10m
         annotations:
           summary: No host reaches a member. Start it, or retire it.
+      # It fires while a node reaches fewer members than its job has running nodes, even if it has evicted the others.
       # It compares all nodes of a job, so give each cluster its own job. A node that is scraped twice counts once.
       # If the scrape sets a label `node` for the machine, Prometheus renames that of the metric to `exported_node`.
       - alert: ClusterSplit
@@ -51,6 +58,8 @@ groups:
         for: 10m
         annotations:
           summary: Some running nodes do not reach each other. Check the network and their credentials.
+      # It covers connected members, and unreachable ones that the cluster waits for. It ends when the member has caught up,
+      # or is evicted, retired or revoked.
       - alert: PeerBehind
         expr: crdt_sync_peer_lag_seconds_max > 30
         for: 2m
