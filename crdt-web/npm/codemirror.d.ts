@@ -15,7 +15,7 @@ export interface CollaborateOptions extends TextOptions {
  *
  * The document's text replaces the content of the editor. The extension follows its list item, and has the keys for undo
  * and redo of own edits. Edits of others appear after a composition of an input method has ended. The editor is read-only
- * while the document takes no edits, or the place has another kind of value.
+ * while the document takes no edits, or the place has another kind of value. The selection keeps its place while others type.
  *
  * The presence field `selection` carries this user's selection. Those of others have the CSS classes `cm-remoteCaret`,
  * `cm-remoteName` and `cm-remoteSelection`. Transactions from the document have the annotation `Transaction.remote`.
