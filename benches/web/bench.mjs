@@ -1,4 +1,4 @@
-// The processor time of the npm package beside yjs, loro and automerge. `benches/README.md` has the command.
+// The processor time of the npm package beside yjs, loro and automerge. `benches/web/README.md` has the command.
 //
 // This script runs each package in one Node.js process without a server, and measures processor time. A short step
 // repeats for at least half a second, and the best round counts. Each value is compared with the expected one.

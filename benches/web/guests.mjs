@@ -1,4 +1,4 @@
-// A key press at a host that checks pages, beside one at an open host. `benches/README.md` has the command.
+// A key press at a host that checks pages, beside one at an open host. `benches/web/README.md` has the command.
 //
 // This script starts two linked hosts in each mode. One page types the first 100,000 edits of a trace, and another page
 // of the same host reads. The first 1,000 edits come 20 ms apart, in turns of 100 for each mode, and give the times.

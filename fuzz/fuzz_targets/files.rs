@@ -1,5 +1,8 @@
 //! Fuzzes the decoders of stored data and configuration files. The first part of an input selects the decoder.
 //!
+//! The stored data is journals, backups, local copies, undo logs, anchors and tokens. The configuration is the files of
+//! rules, tokens, keys, placements and usage, origins, and the mirror's connection strings and password files.
+//!
 //! The target adds lengths and checksums as `docs/internals/store-format.md` describes, so that mutated bytes pass
 //! those checks.
 #![no_main]

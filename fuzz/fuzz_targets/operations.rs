@@ -1,4 +1,7 @@
 //! Operations of three replicas against an oracle: see [`crdt_fuzz::operations`].
+//!
+//! The same bytes then run as edits of one replica in four copies, for each type and nesting. Finally they run as edits,
+//! clock steps and collections of both expiring maps.
 #![no_main]
 
 // The tests of `crdt-core` run the same histories from fixed seeds.

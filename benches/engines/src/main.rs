@@ -29,6 +29,7 @@
 //!
 //! # Durable writes
 //!
+//! - Each job has one node with a `RedbStore`, and no peer.
 //! - The store is in a folder beside the program, because `/tmp` is often in memory. Results depend on that disk.
 //! - Fifty unmeasured writes come first, so that the journal is in use. At the end, the store is reopened and checked
 //!   against a reference map.
