@@ -6,7 +6,9 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use crdt_core::view::Reset;
-use crdt_core::{Crdt, Doc, ExpiringLwwMap, ExpiringMap, GCounter, GSet, List, LwwMap, OrMap, OrSet, RwSet};
+use crdt_core::{
+    Crdt, Doc, ExpiringLwwMap, ExpiringMap, GCounter, GSet, List, LwwMap, OrMap, OrSet, RwSet, Text,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -404,4 +406,123 @@ fn a_removed_map_is_empty_even_if_the_edit_saw_a_value_behind_a_tombstone() {
         maps.remove(&0);
         assert_eq!((map.len(), map.keys()), (0, vec![]));
     });
+}
+
+#[test]
+fn a_list_as_a_queue_in_one_update_takes_linear_time() {
+    assert_linear_from(200, "list", |size| {
+        let mut doc = Doc::<List<GCounter>>::new();
+        let _ = doc.update(&mut replica(1), |list| (0..size).for_each(|_| list.push().add(2)));
+        time(|| {
+            let _ = doc.update(&mut replica(2), |list| {
+                // The iterator lives until the end of each round.
+                while let Some(first) = list.iter().next() {
+                    let is_stored = first.value() == 2;
+                    list.move_to(0, list.len() - 1);
+                    list.remove(list.len() - 1);
+                    if is_stored {
+                        list.push().add(1);
+                    }
+                }
+            });
+        })
+    });
+}
+
+#[test]
+fn changes_of_a_text_at_utf16_offsets_take_linear_time() {
+    assert_linear_from(200, "text", |size| {
+        let mut doc = Doc::<Text>::new();
+        let _ = doc.update(&mut replica(1), |text| text.push_str(&"a🙂".repeat(size)));
+        time(|| {
+            let _ = doc.update(&mut replica(2), |text| {
+                for round in 0..size {
+                    let at = text.utf16_to_char(4 * round).unwrap();
+                    text.replace(at..=at, "🌍");
+                    assert_eq!(text.len_utf16(), 3 * size + round + 1);
+                }
+            });
+        })
+    });
+}
+
+/// Each item has its own number as its value. A step is a kind and two indices.
+fn check_list_iterators(steps: &[(u8, usize, usize)]) {
+    let mut doc = Doc::<List<GCounter>>::new();
+    let mut model = Vec::from_iter(1..=8u64);
+    let _ = doc.update(&mut replica(1), |list| model.iter().for_each(|number| list.push().add(*number)));
+    let _ = doc.update(&mut replica(2), |list| {
+        let mut running = Vec::new();
+        for (number, &(kind, one, other)) in (100..).zip(steps) {
+            let len = model.len();
+            match kind {
+                0 => running.push((list.iter(), model.clone().into_iter())),
+                1 => {
+                    list.insert(one % (len + 1)).add(number);
+                    model.insert(one % (len + 1), number);
+                }
+                2 if len > 0 => {
+                    list.remove(one % len);
+                    model.remove(one % len);
+                }
+                3 if len > 0 => {
+                    list.move_to(one % len, other % len);
+                    let moved = model.remove(one % len);
+                    model.insert(other % len, moved);
+                }
+                _ => {
+                    if let Some((items, expected)) = running.get_mut(one % 3) {
+                        let expected = expected.find(|number| model.contains(number));
+                        assert_eq!(items.next().map(|item| item.value()), expected.map(Into::into));
+                    }
+                }
+            }
+        }
+        for (items, expected) in running {
+            let expected = expected.filter(|number| model.contains(number));
+            assert!(items.map(|item| item.value()).eq(expected.map(Into::into)));
+        }
+    });
+}
+
+/// A step replaces a range by some repetitions of a word.
+fn check_utf16_offsets(stored: usize, steps: &[(usize, usize, &str, usize)]) {
+    let mut doc = Doc::<Text>::new();
+    let mut model = Vec::from_iter("é🙂ab".repeat(stored).chars());
+    let _ = doc.update(&mut replica(1), |text| text.push_str(&String::from_iter(&model)));
+    let _ = doc.update(&mut replica(2), |text| {
+        for &(at, removed, word, repetitions) in steps {
+            let from = at % (model.len() + 1);
+            let range = from..model.len().min(from + removed);
+            text.replace(range.clone(), &word.repeat(repetitions));
+            model.splice(range, word.repeat(repetitions).chars());
+
+            let units =
+                |end: usize| model[..end].iter().map(|character| character.len_utf16()).sum::<usize>();
+            let index = at / 7 % (model.len() + 1);
+            assert_eq!((text.len_utf16(), text.char_to_utf16(index)), (units(model.len()), units(index)));
+            assert_eq!(text.utf16_to_char(units(index)), Some(index));
+            let is_narrow = model.get(index).is_some_and(|next| next.len_utf16() == 1);
+            assert_eq!(text.utf16_to_char(units(index) + 1), is_narrow.then_some(index + 1));
+        }
+    });
+}
+
+proptest! {
+    #![proptest_config(cases(200))]
+
+    #[test]
+    fn an_iterator_of_a_list_shows_the_remaining_items_of_its_start_in_their_old_order(
+        steps in vec((0..7u8, 0..100usize, 0..100usize), 0..50),
+    ) {
+        check_list_iterators(&steps);
+    }
+
+    #[test]
+    fn utf16_offsets_inside_an_update_equal_those_of_a_string(
+        stored in 0..600usize,
+        steps in vec((0..100_000usize, 0..300usize, prop::sample::select(vec!["x", "🌍", "ü🙂"]), 0..150usize), 0..20),
+    ) {
+        check_utf16_offsets(stored, &steps);
+    }
 }

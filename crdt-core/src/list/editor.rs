@@ -1,5 +1,7 @@
 //! Edits of a list.
 
+mod iter;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 #[cfg(not(crdt_client_only))]
@@ -7,6 +9,7 @@ use core::cell::OnceCell;
 use core::cell::RefCell;
 use core::fmt;
 
+use self::iter::{Departure, Items};
 use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
@@ -43,6 +46,8 @@ struct PendingOrder {
     stamp: Option<Stamp>,
     /// The replica that makes the edit.
     writer: Option<ReplicaId>,
+    /// The moves since the first iterator began, or `None` before that.
+    departures: Option<Vec<Departure>>,
 }
 
 /// An insertion or a move of the current edit.
@@ -194,8 +199,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// ```
     #[doc(alias("iter_mut"))]
     pub fn iter(&self) -> impl Iterator<Item = V::Editor<'a>> + '_ {
-        let items: Vec<Dot> = (0..self.len()).filter_map(|at| self.id(at)).collect();
-        items.into_iter().filter(|item| self.index_of(*item).is_some()).map(|item| self.item(item))
+        Items::new(self).map(|item| self.item(item))
     }
 
     /// Moves an item: it has the index `to` afterwards.
@@ -212,6 +216,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
             if from == to {
                 return;
             }
+            pending.record_departure(self.sequence(), item, from);
             pending.draft.remove(self.sequence(), from, from + 1, |_, _| ());
             self.write_move(pending, item, |draft| draft.insert(self.sequence(), self.tx, (to, 1), &[]));
         });

@@ -43,6 +43,7 @@ mod cursor;
 mod draft;
 mod order;
 mod path;
+mod plain;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -63,6 +64,7 @@ pub(crate) use path::SEGMENT;
 #[cfg(any(feature = "codec", feature = "derive", test))]
 pub(crate) use path::tag_of;
 pub(crate) use path::{OWN, Path, Step};
+pub(crate) use plain::PlainText;
 
 use crate::dot::{Dot, ReplicaId};
 use crate::few::Few;

@@ -9,8 +9,11 @@ use core::ops::RangeBounds;
 
 use super::{Anchor, IndexHint, Side, TextEntry, append, bounds, check_index};
 use crate::few::Few;
-use crate::sequence::{Draft, Inserted, Part, Sequence};
+use crate::sequence::{Draft, Inserted, Part, PlainText, Sequence};
 use crate::view::{Characters, Tx};
+
+/// A scan of the draft spends about as much time on one change as a copy of the text spends on this many characters.
+const CHARACTERS_PER_CHANGE: usize = 64;
 
 /// The changes of an edit of a [`Text`](super::Text) so far.
 #[derive(Default)]
@@ -27,9 +30,31 @@ pub(super) struct Changes {
     characters: Few<char>,
     /// Whether one of them takes two units in UTF-16.
     has_wide: bool,
+    /// The number of insertions and removals.
+    count: usize,
+    conversions: Conversions,
+}
+
+/// How the edit converts between indices and UTF-16 units.
+enum Conversions {
+    /// Each one scans the draft. Their `work` so far is in characters.
+    Scan { work: usize },
+    /// The scans have cost as much as a copy of the text, so a loop of changes and conversions continues with this copy.
+    Copy(Box<PlainText>),
+}
+
+impl Default for Conversions {
+    fn default() -> Self {
+        Self::Scan { work: 0 }
+    }
 }
 
 impl Changes {
+    /// Returns to scans, before a change whose index is unknown.
+    pub(super) fn drop_copy(&mut self) {
+        self.conversions = Conversions::default();
+    }
+
     /// Adds new characters. `insert` gets all characters of the edit and the index of the first new one, and chooses
     /// their positions.
     pub(super) fn add(
@@ -131,6 +156,9 @@ impl<'a> TextEditor<'a> {
                 _ = changes.add(text, |draft, characters, from| {
                     draft.insert(self.base, self.tx, (at, characters.len() - from), characters)
                 });
+                if let Conversions::Copy(copy) = &mut changes.conversions {
+                    copy.insert(at, text);
+                }
             });
         }
     }
@@ -164,6 +192,9 @@ impl<'a> TextEditor<'a> {
         if from < to {
             self.edit_range(from, to, |changes| {
                 changes.draft.remove(self.base, from, to, |first, last| self.tx.supersede_run(first, last));
+                if let Conversions::Copy(copy) = &mut changes.conversions {
+                    copy.remove(from, to);
+                }
             });
         }
     }
@@ -250,8 +281,6 @@ impl<'a> TextEditor<'a> {
 
     /// Returns the number of UTF-16 units before an index.
     ///
-    /// If the text has surrogate pairs, the cost grows with the earlier changes of the update.
-    ///
     /// # Panics
     /// If the index exceeds the length.
     #[must_use]
@@ -261,7 +290,11 @@ impl<'a> TextEditor<'a> {
         if !self.has_wide() {
             return at;
         }
+        self.prepare_conversion();
         self.with_changes(|changes| {
+            if let Conversions::Copy(copy) = &changes.conversions {
+                return copy.char_to_utf16(at);
+            }
             let parts = changes.draft.parts(0, at);
             let wide: usize = parts.map(|part| self.wide_in(&changes.characters, part, part.len())).sum();
             at + wide
@@ -270,14 +303,16 @@ impl<'a> TextEditor<'a> {
 
     /// Returns the index after this many UTF-16 units. Returns `None` beyond the end of the text, and between
     /// the two units of one character.
-    ///
-    /// If the text has surrogate pairs, the cost grows with the earlier changes of the update.
     #[must_use]
     pub fn utf16_to_char(&self, units: usize) -> Option<usize> {
         if !self.has_wide() {
             return (units <= self.len()).then_some(units);
         }
-        self.with_changes(|Changes { draft, characters, .. }| {
+        self.prepare_conversion();
+        self.with_changes(|Changes { draft, characters, conversions, .. }| {
+            if let Conversions::Copy(copy) = conversions {
+                return copy.utf16_to_char(units);
+            }
             let mut index = 0;
             let mut remaining = units;
             for part in draft.parts(0, draft.len()) {
@@ -297,6 +332,20 @@ impl<'a> TextEditor<'a> {
             }
             (remaining == 0).then_some(index)
         })
+    }
+
+    /// Counts the work of the next scan, and copies the text once that is cheaper.
+    fn prepare_conversion(&self) {
+        let is_copy_due = self.with_changes(|Changes { draft, characters, count, conversions, .. }| {
+            let Conversions::Scan { work } = conversions else { return false };
+            *work += *count * CHARACTERS_PER_CHANGE + characters.len();
+            *work > draft.len()
+        });
+        if is_copy_due {
+            let mut copy = Box::<PlainText>::default();
+            copy.insert(0, &self.slice(..));
+            self.scratch.changes.borrow_mut().conversions = Conversions::Copy(copy);
+        }
     }
 
     fn has_wide(&self) -> bool {
@@ -352,6 +401,7 @@ impl<'a> TextEditor<'a> {
         if !changes.draft.can_splice(self.base, self.tx, from, to) {
             self.open(&mut changes);
         }
+        changes.count += 1;
         change(&mut changes);
     }
 

@@ -56,6 +56,7 @@ impl TextEditor<'_> {
         {
             let Inserted { seq, is_back } = self.with_changes(|changes| {
                 let text = removed.slice(span.range.clone());
+                changes.drop_copy();
                 changes.add(&text, |draft, _, _| draft.insert_copy(self.base, self.tx, &span))
             });
             let mut done = 0;
