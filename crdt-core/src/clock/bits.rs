@@ -102,6 +102,16 @@ impl Bits {
         })
     }
 
+    /// Iterates over the maximal runs of set bits in ascending order, each with its first and its last bit.
+    pub(crate) fn runs(self) -> impl Iterator<Item = (u64, u64)> {
+        let mut end = 0;
+        core::iter::from_fn(move || {
+            let first = self.first_from(end)?;
+            end = (!self).first_from(first).unwrap_or(BLOCK);
+            Some((first, end - 1))
+        })
+    }
+
     pub(crate) fn words(self) -> [u64; 4] {
         self.0
     }

@@ -604,13 +604,11 @@ impl<S: Copy> ReplicaIndex<S> {
     pub(super) fn for_each_dead(&self, first: u64, last: u64, mut dead: impl FnMut(u64, u64)) {
         let mut next = first;
         for (base, live) in self.bits_in(first, last) {
-            let mut end = 0;
-            while let Some(begin) = live.first_from(end) {
-                if base + begin > next {
-                    dead(next, base + begin - 1);
+            for (from, to) in live.runs() {
+                if base + from > next {
+                    dead(next, base + from - 1);
                 }
-                end = (!live).first_from(begin).unwrap_or(BLOCK);
-                next = base + end;
+                next = base + to + 1;
             }
         }
         if next <= last {

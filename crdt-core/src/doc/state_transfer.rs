@@ -514,13 +514,16 @@ impl ReplicaDigest {
     /// Returns the maximal ranges of `first..=last` without a live dot.
     fn dead_runs(&self, first: u64, last: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
         let blocks = self.live.range(first / BLOCK..=last / BLOCK);
-        let live = blocks.flat_map(|(&number, bits)| bits.iter().map(move |bit| number * BLOCK + bit));
-        let live = live.filter(move |&seq| first <= seq && seq <= last).map(Some);
+        // A node holds its lock during this search, so it must not visit each dot of a long live run.
+        let live = blocks.flat_map(|(&number, bits)| {
+            bits.runs().map(move |(from, to)| (number * BLOCK + from, number * BLOCK + to))
+        });
+        let live = live.filter(move |&(from, to)| first <= to && from <= last).map(Some);
         let mut next = first;
         live.chain([None]).filter_map(move |live| {
-            let run = (next, live.map_or(last, |seq| seq - 1));
+            let run = (next, live.map_or(last, |(from, _)| from - 1));
             let in_range = next <= last;
-            next = live.map_or(u64::MAX, |seq| seq + 1);
+            next = live.map_or(u64::MAX, |(_, to)| to + 1);
             (in_range && run.0 <= run.1).then_some(run)
         })
     }
