@@ -430,6 +430,24 @@ fn a_list_as_a_queue_in_one_update_takes_linear_time() {
 }
 
 #[test]
+fn taking_the_first_item_of_a_json_list_takes_linear_time() {
+    assert_linear_from(200, "JSON", |size| {
+        let mut doc = Doc::<crdt_core::Json>::new();
+        let _ = doc.update(&mut replica(1), |json| json.set_from(&vec![7; size]).unwrap());
+        time(|| {
+            let _ = doc.update(&mut replica(2), |json| {
+                let mut taken = 0;
+                while let Some(_first) = json.iter().next() {
+                    json.remove_item(0).unwrap();
+                    taken += 1;
+                }
+                assert_eq!(taken, size);
+            });
+        })
+    });
+}
+
+#[test]
 fn changes_of_a_text_at_utf16_offsets_take_linear_time() {
     assert_linear_from(200, "text", |size| {
         let mut doc = Doc::<Text>::new();

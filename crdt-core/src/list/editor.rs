@@ -9,7 +9,7 @@ use core::cell::OnceCell;
 use core::cell::RefCell;
 use core::fmt;
 
-use self::iter::{Departure, Items};
+use self::iter::Departure;
 use super::List;
 use super::entry::{ItemRef, Kind, ListEntry, Position};
 use super::items::Item;
@@ -199,7 +199,7 @@ impl<'a, V: Crdt> ListEditor<'a, V> {
     /// ```
     #[doc(alias("iter_mut"))]
     pub fn iter(&self) -> impl Iterator<Item = V::Editor<'a>> + '_ {
-        Items::new(self).map(|item| self.item(item))
+        self.ids().map(|item| self.item(item))
     }
 
     /// Moves an item: it has the index `to` afterwards.

@@ -1,6 +1,5 @@
 //! Conversions between a node and serde types, and iteration over its children.
 
-use alloc::vec::Vec;
 use core::fmt;
 
 use serde::Serialize;
@@ -90,8 +89,8 @@ impl JsonEditor<'_> {
 
     /// Iterates over the editors of the items of a list. You can edit the list during the loop.
     pub fn iter(&self) -> impl Iterator<Item = Self> + '_ {
-        let items: Vec<Dot> = (0..).map_while(|index| self.id(index)).collect();
-        items.into_iter().filter_map(|item| self.item(self.index_of(item)?).ok())
+        let items = (self.kind() == Some(Kind::List)).then(|| self.list.open().ids());
+        items.into_iter().flatten().filter_map(|item| self.item(self.index_of(item)?).ok())
     }
 
     /// Returns the [id](Json::id) of the list item at an index.

@@ -30,8 +30,8 @@ impl PendingOrder {
 }
 
 /// Yields the ids of the items that are still in the list, in their order at the start.
-pub(super) struct Items<'e, 'a, V: Crdt> {
-    list: &'e ListEditor<'a, V>,
+struct Items<'a, V: Crdt> {
+    list: ListEditor<'a, V>,
     /// The number of new positions at the start.
     old_positions: usize,
     /// The number of departures at the start.
@@ -46,16 +46,19 @@ enum State {
     Listed(vec::IntoIter<(LocalPosition, Dot)>),
 }
 
-impl<'e, 'a, V: Crdt> Items<'e, 'a, V> {
-    pub(super) fn new(list: &'e ListEditor<'a, V>) -> Self {
-        list.with_pending(|pending| Self {
-            list,
+impl<'a, V: Crdt> ListEditor<'a, V> {
+    /// Iterates over the ids of the items that the list has at this call, and skips those that are gone by their turn.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = Dot> + use<'a, V> {
+        self.with_pending(|pending| Items {
+            list: Self::new(self.base, self.scratch, self.tx),
             old_positions: pending.new.len(),
             old_departures: pending.departures.get_or_insert_default().len(),
             state: State::InPlace { last: None },
         })
     }
+}
 
+impl<V: Crdt> Items<'_, V> {
     /// Iterates over the items after `last` that have the same position as at the start.
     fn unmoved_after(
         &self,
@@ -92,11 +95,11 @@ impl<'e, 'a, V: Crdt> Items<'e, 'a, V> {
     }
 }
 
-impl<V: Crdt> Iterator for Items<'_, '_, V> {
+impl<V: Crdt> Iterator for Items<'_, V> {
     type Item = Dot;
 
     fn next(&mut self) -> Option<Dot> {
-        let list = self.list;
+        let list = &self.list;
         if let State::InPlace { last } = self.state
             && let Some(listed) = list.with_pending(|pending| self.list_after(pending, last))
         {
