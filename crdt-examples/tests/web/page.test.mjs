@@ -185,6 +185,40 @@ test("typed markup stays text, and invalid text gets an error", async (t) => {
   assert.equal(await tab.locator("img").count(), 0);
   await write(tab, "Tokyo", "Set status", { "New status": "x".repeat(41) });
   await shows(tab, "#error", ["Nothing was written: a text must have 1 to 40 characters, and not only spaces."]);
+  assert.equal(await region(tab, "Tokyo").getByLabel("New status").inputValue(), "x".repeat(41));
+});
+
+test("typed text keeps its spaces, and cannot reverse a sentence", async (t) => {
+  const tab = await open(t, await startDemo(t));
+  await write(tab, "Tokyo", "Set status", { "New status": "a  b" });
+  await write(tab, "Tokyo", "Insert tag", { "New tag": "\u202Eabc" });
+  await allShow(tab, "tags", "\u202Eabc");
+  assert.equal(await tab.locator("#tokyo [data-field=status]").innerText(), "a  b");
+  const lastTwoLefts = (paragraph) => {
+    const texts = document.createTreeWalker(paragraph, NodeFilter.SHOW_TEXT);
+    const last = texts.lastChild();
+    return [2, 1].map((fromEnd) => {
+      const range = new Range();
+      range.setStart(last, last.length - fromEnd - 1);
+      range.setEnd(last, last.length - fromEnd);
+      return range.getBoundingClientRect().left;
+    });
+  };
+  const [first, second] = await tab.locator("#why-tags p").evaluate(lastTwoLefts);
+  assert.ok(first < second, "the last word runs from left to right");
+});
+
+test("an example says why it waits, and its result goes with the next write", async (t) => {
+  const tab = await open(t, await startDemo(t));
+  const hint = await tab.locator("#step").textContent();
+  await tab.getByRole("button", { name: "Play GCounter" }).click();
+  await tab.locator("#tokyo.cut").waitFor();
+  await cutOff(tab, "London").check();
+  await shows(tab, "#step", ["The example continues when you reconnect London."]);
+  await cutOff(tab, "London").uncheck();
+  await tab.locator("#step", { hasText: "which makes 5" }).waitFor({ timeout: 60_000 });
+  await write(tab, "Tokyo", "Add views", {});
+  await shows(tab, "#step", [hint]);
 });
 
 test("without the token, the page shows no data and says what to do", async (t) => {

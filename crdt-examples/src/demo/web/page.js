@@ -47,6 +47,8 @@ const find = (selector, parent = document) => parent.querySelector(selector);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
 const names = (regions) => new Intl.ListFormat("en").format(regions.map((region) => NAMES[region]));
+const lastChange = ({ restarts, deltas }) => `${restarts} ${deltas[0]?.number}`;
+const HINT = find("#step").textContent;
 
 /** The last view from the server. */
 let view;
@@ -60,6 +62,11 @@ function element(tag, className, ...children) {
   const created = Object.assign(document.createElement(tag), { className });
   created.append(...children);
   return created;
+}
+
+/** Splits a sentence at its quotes, so that the writing direction of typed text cannot reverse the other words. */
+function isolated(sentence) {
+  return sentence.split(/(“.*?”)/).map((part) => Object.assign(element("bdi", "", part), { dir: "ltr" }));
 }
 
 /** Replaces the children only if `data` has changed. That keeps the focus and the selection, and screen readers quiet. */
@@ -101,6 +108,8 @@ async function attempt(action) {
 
 function show(next) {
   if (view?.restarts === next.restarts) animateArrivals(view.deltas, next.deltas);
+  // The result of an example is true only until the next write.
+  if (view && !playing && lastChange(view) !== lastChange(next)) fill(find("#step"), HINT);
   view = next;
   find("main").hidden = false;
   find("#verdict").className = view.is_converged ? "converged" : "";
@@ -140,7 +149,7 @@ function showReasons(field) {
   const different = [...new Set(reasons)];
   const paragraph = (reason) => {
     const regions = REGIONS.filter((_, index) => reasons[index] === reason);
-    return element("p", "", different.length > 1 ? element("b", "", `In ${names(regions)}: `) : "", reason);
+    return element("p", "", different.length > 1 ? element("b", "", `In ${names(regions)}: `) : "", ...isolated(reason));
   };
   fill(find(`#why-${field}`), reasons, () => different.map(paragraph));
 }
@@ -148,7 +157,8 @@ function showReasons(field) {
 function deltaRow({ region, edit, bytes, reached }) {
   const waiting = REGIONS.filter((other) => !reached.includes(other));
   const progress = waiting.length > 0 ? element("span", "behind", `not yet in ${names(waiting)}`) : element("span", "", "everywhere");
-  return element("li", region, element("b", "bytes", `${bytes} B`), element("p", "", describe(region, edit)), progress);
+  const description = element("p", "", ...isolated(describe(region, edit)));
+  return element("li", region, element("b", "bytes", `${bytes} B`), description, progress);
 }
 
 /** Moves a packet from the writer to each region that has applied a delta since the last view. */
@@ -191,7 +201,11 @@ async function play(example, button) {
     fill(find("#step"), `Step ${index + 1} of ${steps.length}: ${text}`);
     await request(action);
     await sleep(STEP_MS);
-    while (mustConverge && isCurrent() && !view.is_converged) await sleep(POLL_MS);
+    while (mustConverge && isCurrent() && !view.is_converged) {
+      const cut = view.regions.filter(({ is_cut }) => is_cut).map(({ region }) => region);
+      if (cut.length > 0) fill(find("#step"), `The example continues when you reconnect ${names(cut)}.`);
+      await sleep(POLL_MS);
+    }
   }
   if (playing !== run) return;
   stopExample(isCurrent() ? `Merged. ${view.regions[0].reasons[example.field]}` : "Another tab has started over.");
@@ -218,7 +232,11 @@ function createRegion(region) {
     const values = inputs.map((input) => (input.type === "number" ? input.valueAsNumber : input.value));
     const edit = { [event.submitter.value]: values.length > 1 ? values : values[0] };
     for (const input of inputs.filter(({ type }) => type === "text")) input.value = "";
-    attempt(() => request({ write: { region, edit } }));
+    const restoreInputs = (error) => {
+      for (const [index, input] of inputs.entries()) input.value ||= values[index];
+      throw error;
+    };
+    attempt(() => request({ write: { region, edit } }).catch(restoreInputs));
   };
   find("#regions").append(card);
   find("#wire").append(element("span", `node ${region}`, NAMES[region]));
@@ -235,7 +253,7 @@ for (const example of EXAMPLES) {
   find("#reasons").append(element("dt", "", element("code", "", type)), reason);
 }
 find("#restart").onclick = () => {
-  stopExample("The nodes are empty again. Play an example, or write in any region below.");
+  stopExample(HINT);
   attempt(() => request("restart"));
 };
 
