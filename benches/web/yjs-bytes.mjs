@@ -10,8 +10,8 @@
 // - a newcomer's download: the body of `GET /yjs/NAME`. For `yjs`: `Y.encodeStateAsUpdate` of that `Y.Doc`, which both
 //   rivals send
 //
-// The first row leaves out base64, the keys of the parts and the overhead of the store. The run is too short for a
-// merge that rewrites the whole document.
+// The first row leaves out base64, the keys of the parts and the overhead of the store. It includes the purges of removed
+// text, each of which rewrites the whole document.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
