@@ -30,9 +30,10 @@ def ordinary_calls_work_without_copies(site, name):
     db.delete(name)
     yield Phase.RETURNING
     equal(names(db.find(f"{name}/", {"n": 5})), [f"{name}/new"])
-    assert db.create(f"{name}/later", 1)
+    db.put(f"{name}/later", 1)
     yield Phase.BACK
     site.check_everywhere(name, None)
+    site.check_everywhere(f"{name}/later", 1)
     site.check_everywhere(f"{name}/new", {"n": 5})
 
 
